@@ -35,7 +35,7 @@ mod support;
 mod types;
 
 pub use builtin::{catalog, declaration, inference, models, transactions, workload_checkers};
-pub use linearizable::{online, removal};
+pub use linearizable::removal;
 pub use run::{coverage, invariants, statistics};
 pub use support::delta;
 pub use types::{access, class, failure, initial, model, observer, spec, verdict};

@@ -153,6 +153,11 @@ impl Recorder {
         Ok(event)
     }
 
+    /// Writes all recorded events to the file now. The next call of another method reports any error.
+    pub fn flush(&self) {
+        self.shared.flush();
+    }
+
     /// Flushes and syncs the file. Afterwards `record` fails, and calling `finish` again returns the same result. Dropping the
     /// recorder also flushes, but cannot report errors.
     pub fn finish(&self) -> Result<(), RecordError> {

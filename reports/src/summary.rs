@@ -7,10 +7,12 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use labrys_checker::failure::{Failure, FailureId};
+use labrys_checker::invariants::RUN_COMPLETED;
 use labrys_checker::statistics::Statistics;
 use labrys_checker::verdict::{
     Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity, Verdict,
 };
+use labrys_checker::{Checker as _, coverage};
 use labrys_history::Operation;
 use labrys_sanitize::text;
 
@@ -154,10 +156,15 @@ fn title(out: &mut String, facts: &Facts<'_>, colour: Colour) {
 /// Returns the checks that the summary lists in a table.
 fn listed_checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
     let is_invalid = verdict.validity == Validity::Invalid;
+    let was_stopped = verdict
+        .checks
+        .iter()
+        .any(|check| check.checker == RUN_COMPLETED.name() && check.validity != Validity::Valid);
     // The statistics check is only worth a line when it fails. Violations have their own lines, and then passed checks do not matter.
     let is_shown = |check: &&CheckVerdict| match check.validity {
         Validity::Valid => !is_invalid && check.checker != Statistics::NAME,
-        Validity::Unknown => true,
+        // A run that was stopped after its violation has of course left things out.
+        Validity::Unknown => !(is_invalid && was_stopped && check.checker == coverage::NAME),
         Validity::Invalid => false,
     };
     let checks: Vec<&CheckVerdict> = verdict.checks.iter().filter(is_shown).collect();

@@ -46,6 +46,10 @@ pub enum Request {
     ExitOf(i32),
     /// Starts a [device](crate::device) whose output goes to a file, and waits until it is ready or has ended.
     StartDevice { command: Vec<String>, output: PathBuf },
+    /// From now on, a segment between two nodes and a sync take about so much longer.
+    SetLatency { link_us: u32, sync_us: u32 },
+    /// Replies with the answer of the [referee](crate::Config::referee). Nothing runs meanwhile, and no virtual time passes.
+    AskReferee,
     /// Gives all devices a tick now.
     Tick,
     /// Says that the workload begins, although the origin is still to come. See [`Watch::Prelude`](crate::probe::Watch::Prelude).

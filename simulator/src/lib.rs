@@ -63,6 +63,9 @@ pub struct Config {
     /// Files in that directory, by relative paths, to which the program only appends. They are also copied back during the run, so that
     /// they survive if it is killed.
     pub mirrored: Vec<PathBuf>,
+    /// Two pipes to a process outside that reads those files. Each [`AskReferee`](control::Request::AskReferee) writes a byte to the first,
+    /// and waits for one from the second.
+    pub referee: Option<[PathBuf; 2]>,
     /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from these, and all other files are
     /// read-only, so that one run cannot influence the next. Those three directories themselves cannot be kept.
     pub visible: Vec<PathBuf>,
@@ -72,6 +75,10 @@ pub struct Config {
     pub here: Option<PathBuf>,
     /// Further files and directories that appear at fixed paths: the real path of each, by its path below [`places::MOVED`].
     pub moved: BTreeMap<PathBuf, PathBuf>,
+    /// Directories that programs can change, although the changes are discarded: the real path of each, by its path inside.
+    pub caches: BTreeMap<PathBuf, PathBuf>,
+    /// The [loops](Summary::busy_loops) that an earlier execution has found. With `None`, this one looks for them.
+    pub busy_loops: Option<BTreeMap<String, BusyLoop>>,
     /// The [stalls](Summary::stalls) of the run that this one replays. Until it takes another seed, it has these and no others.
     pub stalls: Option<BTreeMap<u64, Stall>>,
     /// The file that receives the [`trace`].
@@ -99,6 +106,15 @@ pub struct Cost {
     pub stops: u64,
     /// The real time of its turns, with the work of the supervisor and the devices for it.
     pub time: Duration,
+}
+
+/// Where the threads of a lone command compute for long, while another one waits for its turn or for a time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BusyLoop {
+    /// An instruction in each loop.
+    pub addresses: Vec<u64>,
+    /// How long they have computed there.
+    pub cpu_time: Duration,
 }
 
 /// A stall of a thread between two of its calls.
@@ -138,6 +154,8 @@ pub struct Summary {
     /// The stalls between calls, by a hash of the thread and its last call. The seed determines them, but so does every instruction
     /// that a program executes, and one more file in a directory can change those.
     pub stalls: BTreeMap<u64, Stall>,
+    /// The loops that it has found, by the names of [`Summary::costs`]. If there are any, it does not replay, but one that knows them does.
+    pub busy_loops: BTreeMap<String, BusyLoop>,
     /// What cannot be hidden of the real machine, by name: its kernel, and the features that its processor lacks.
     pub machine: BTreeMap<String, String>,
     /// The cost of each program, by its file name and by whether it ran on a node.
@@ -164,6 +182,20 @@ pub fn next_midnight() -> SystemTime {
 /// See [`Error`]. The program's own failure is not an error, but an exit code.
 pub fn run(config: &Config) -> Result<Summary, Error> {
     inspect(config, |_| ())
+}
+
+/// Runs the program with the same isolation of files, processes and network as [`run`], but in real time and without the supervisor.
+///
+/// # Errors
+/// See [`Error`].
+pub fn run_untraced(config: &Config) -> Result<(), Error> {
+    #[cfg(target_arch = "x86_64")]
+    return tracer::run_untraced(config);
+    #[cfg(not(target_arch = "x86_64"))]
+    {
+        let _ = config;
+        Err(Error::Architecture)
+    }
 }
 
 /// Like [`run`]. If the run reaches [`Probes::stop_at`](probe::Probes::stop_at), its processes are stopped there and released for a debugger.

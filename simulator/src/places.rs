@@ -27,6 +27,11 @@ pub(crate) fn original(path: &Path) -> Option<PathBuf> {
 /// A link to the real path of [`HERE`].
 pub(crate) const ORIGIN: &str = "/run/labrys-files/origin";
 
+/// Returns whether this process is in the sandbox of a run, with or without the supervisor.
+pub fn is_in_sandbox() -> bool {
+    Path::new(ORIGIN).is_symlink()
+}
+
 /// Returns the real and the fixed path of the user's directory `here`, and then of its ancestors.
 pub(crate) fn levels(here: &Path) -> impl Iterator<Item = (&Path, &'static Path)> {
     here.ancestors().zip(Path::new(HERE).ancestors().take_while(|fixed| *fixed != Path::new(MOVED)))

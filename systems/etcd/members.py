@@ -3,8 +3,8 @@
 Labrys starts a node under a new ID and then adds it. etcd chooses the ID itself, and a node must be added before it starts. So here a voter's
 ID is derived from its node and etcd's ID, a newcomer's is always NEW (etcd allows one learner at a time), and `join` waits until its node has been added.
 """
-import json, os, signal, subprocess, sys, time
-from http.client import HTTPConnection, HTTPException
+# This runs hundreds of times in a test, and importing `http.client` would take most of that time.
+import _socket, json, os, sys, time
 
 NEW = 10**6
 address, initial, data, command, *arguments = sys.argv[1:]
@@ -17,12 +17,17 @@ def host_of(url):
     return url.split("/")[2].split(":")[0]
 
 def call(path, host=address, **request):
-    connection = HTTPConnection(host, 2379, timeout=1)
-    connection.request("POST", f"/v3/{path}", json.dumps(request))
-    response = connection.getresponse()
-    if response.status != 200:
-        raise HTTPException(response.read().decode())
-    return json.load(response)
+    body, connection = json.dumps(request), _socket.socket()
+    try:
+        connection.settimeout(1)
+        connection.connect((host.encode(), 2379))
+        connection.sendall(f"POST /v3/{path} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        head, _, reply = b"".join(iter(lambda: connection.recv(65536), b"")).decode().partition("\r\n\r\n")
+    finally:
+        connection.close()
+    if not head.startswith("HTTP/1.0 200"):
+        raise OSError(reply)
+    return json.loads(reply)
 
 def members(host=address):
     """Returns etcd's members by their IDs in Labrys."""
@@ -45,11 +50,12 @@ def list_members():
 
 def join(line):
     """Runs etcd as a new member. Until it has a log, a failure only means that it could not reach a peer that knows it, so it is retried."""
+    import signal, subprocess
     while not has_log():
         for url in names:
             try:
                 listed = members(host_of(url))
-            except (OSError, HTTPException):
+            except (OSError, ValueError):
                 continue
             if NEW in listed and listed[NEW]["peerURLs"] == [peer_url(address)]:
                 cluster = ",".join(f"{names[url]}={url}" for member in listed.values() for url in member["peerURLs"])
@@ -85,5 +91,5 @@ try:
                 change(action, int(number))
     else:
         change(command, int(arguments[0]))
-except (OSError, HTTPException, KeyError) as error:
+except (OSError, ValueError, KeyError) as error:
     sys.exit(f"{command}: {error!r}")

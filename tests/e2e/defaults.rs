@@ -136,3 +136,44 @@ labrys.client(execute)";
     .expect_code(UNKNOWN)
     .expect_words(&["`dequeue of an element` never succeeded"]);
 }
+
+#[requires("python3")]
+#[test]
+fn an_episode_reads_the_old_keys_after_its_restart() {
+    let store = store(ONE_NODE);
+    let line = "sim --system . --seed 1 --ops-per-key 10 --nemesis final-disk-full:all,final-kill:all --json";
+    let found = run(store.path(), &format!("{line} --time-limit 1m --option bug=ignores-failed-write"))
+        .expect_code(INVALID);
+    assert!(found.json()["detected_after_s"].as_f64().unwrap() < 3.0, "{}", found.json());
+    run(store.path(), line).expect_code(0);
+}
+
+#[test]
+fn a_slow_link_and_a_slow_disk_each_delay_a_write() {
+    let store = store("");
+    for (latency, is_slow) in [("", false), ("link-latency = '20ms'", true), ("sync-latency = '40ms'", true)]
+    {
+        fs::write(
+            store.path().join("run.toml"),
+            format!(
+                "nodes = 3\nkey-count = 1\nrate = 100.0\ntime-limit = '2s'\nnemesis = ['none']\n{latency}"
+            ),
+        )
+        .unwrap();
+        let history = run(store.path(), "sim run.toml --seed 1 --json")
+            .expect_code(0)
+            .run_directory()
+            .join("history.jsonl");
+        let events: Vec<Value> =
+            fs::read_to_string(history).unwrap().lines().map(|line| line.parse().unwrap()).collect();
+        let time_ms = |event: &Value| event["time_ns"].as_u64().unwrap() / 1_000_000;
+        let writes = events
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it["f"] == "write" && it["kind"] == "ok" && time_ms(it) < 2_000);
+        let latencies_ms = writes.map(|(end, ok)| {
+            time_ms(ok) - time_ms(events[..end].iter().rfind(|it| it["process"] == ok["process"]).unwrap())
+        });
+        assert_eq!(latencies_ms.min().unwrap() >= 19, is_slow, "{latency}");
+    }
+}

@@ -22,6 +22,7 @@ use crate::sweeps::{ONCE, service_with_known_failure, swept};
 const GATE: &str = r#"
 budget = "10m"
 test-count = 2
+real-every = 0
 
 [campaigns.correct]
 testbed = "sim"

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, UNKNOWN, finish, run};
+use crate::common::{INVALID, UNKNOWN, finish, labrys, names_in, run};
 use crate::services::project;
 
 fn compile(directory: &Path, options: &str) {
@@ -135,4 +135,70 @@ fn a_program_is_not_blamed_for_a_copy_of_a_breakpoint() {
 fn node_is_not_refused_although_it_copies_its_code() {
     let project = project(&[]);
     run(project.path(), "sim --seed 25 -- node -e console.log(1)").expect_code(0);
+}
+
+#[requires("cc")]
+#[test]
+fn a_loop_that_works_until_it_is_stopped_replays() {
+    let source = "#include <pthread.h>\n#include <unistd.h>
+static pthread_mutex_t lock; static volatile long stop, rounds;
+static void *work(void *_) { while (!stop) pthread_mutex_lock(&lock), rounds++, pthread_mutex_unlock(&lock); return 0; }
+int main() {
+    pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000);
+    pthread_mutex_lock(&lock), stop = 1, pthread_mutex_unlock(&lock);
+    return pthread_join(other, 0) || rounds < 1000;
+}";
+    let project = project(&[("test.c", source)]);
+    for options in ["-O1", "-O1 -s"] {
+        compile(project.path(), options);
+        let first = run(project.path(), "sim --seed 1 -- ./test").expect_code(0);
+        assert!(!first.stdout.contains("may not replay"), "{}", first.stdout);
+        run(project.path(), "sim labrys-runs/latest/test.toml")
+            .expect_code(0)
+            .expect_words(&["replayed: identical"]);
+    }
+}
+
+#[requires("cc")]
+#[test]
+fn a_busy_loop_is_judged_at_full_speed() {
+    for (failure, code) in [("rounds > 1000000", INVALID), ("rounds < 1000000", 0)] {
+        let source = format!("#include <pthread.h>\n#include <unistd.h>
+static volatile long stop, rounds;
+static void *work(void *_) {{ while (!stop) rounds++; return 0; }}
+int main() {{ pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000); stop = 1; return pthread_join(other, 0) || {failure}; }}");
+        let project = project(&[("test.c", &source)]);
+        // Without symbols, it gets no race points, whose stalls would slow it too.
+        compile(project.path(), "-O1 -s");
+        run(project.path(), "sim --seed 2 -- ./test")
+            .expect_code(code)
+            .expect_words(&["ends differently", "may not replay"]);
+    }
+}
+
+#[test]
+fn a_lone_command_sees_the_build_caches_and_a_passing_seed_leaves_nothing() {
+    let project =
+        project(&[("test.sh", "cd $XDG_CACHE_HOME/go-build && mv built changed && test -s testexpire.txt")]);
+    let cache = crate::services::project(&[("built", "")]);
+    finish(labrys(project.path(), "sim --test-count 3 -- sh test.sh").env("GOCACHE", cache.path()))
+        .expect_code(0);
+    assert_eq!(names_in(cache.path()), ["built"]);
+    let runs = project.path().join("labrys-runs/sh");
+    assert!(names_in(&runs).iter().all(|name| !runs.join(name).is_dir()));
+}
+
+#[test]
+fn some_seeds_reuse_an_inode_number_but_none_that_is_still_in_use() {
+    let project = project(&[]);
+    for (steps, code) in [
+        ("rm a; touch b", INVALID),
+        ("touch b; rm a", 0),
+        ("exec 3<a; rm a; touch b", 0),
+        ("ln a c; rm a; touch b", 0),
+    ] {
+        let script = format!("cd /tmp; touch a; old=$(stat -c %i a); {steps}; [ $(stat -c %i b) != $old ]");
+        std::fs::write(project.path().join("test.sh"), script).unwrap();
+        run(project.path(), "sim --test-count 6 -- sh test.sh").expect_code(code);
+    }
 }

@@ -19,6 +19,7 @@ def test_returns(status):
     if 'skip' in broken: pytest.skip()
     call({}[0] if 'kind' in broken and status == '404' else status)
     call('place' if status == '404' else '')
+    if 'crash' in broken: pytest.exit('corrupt')
 ";
 
 const NODE: &str = "const broken = require('fs').readFileSync('broken', 'utf8').split(' ')
@@ -27,6 +28,7 @@ for (const status of ['404', '200']) require('node:test')(`returns ${status}`, t
     if (broken.includes('skip')) return test.skip()
     call(broken.includes('kind') && status == '404' ? null.field : status)
     call(status == '404' ? 'place' : '')
+    if (broken.includes('crash')) return new Promise(() => setTimeout(process.abort, 500))
 })
 ";
 
@@ -51,6 +53,7 @@ fn expect_exact_waiver(suite: (&str, &str), command: &str, expected: &str) {
         ("404", 0),
         ("nothing", 0),
         ("404 200", INVALID),
+        ("404 crash", INVALID),
         ("kind", INVALID),
         ("place", INVALID),
         ("skip", UNKNOWN),
@@ -70,8 +73,7 @@ fn a_waiver_excuses_one_error_of_one_test_of_pytest() {
 #[requires("node")]
 #[test]
 fn a_waiver_excuses_one_error_of_one_test_of_node() {
-    let command =
-        "['node', '--test-reporter=junit', '--test-reporter-destination={results}/junit.xml', 'shop.js']";
+    let command = "['node', '--test', '--test-reporter=junit', '--test-reporter-destination={results}/junit.xml', 'shop.js']";
     expect_exact_waiver(("shop.js", NODE), command, "test::returns 404/AssertionError@shop.js:2+shop.js:5");
 }
 

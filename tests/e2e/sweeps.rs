@@ -213,8 +213,12 @@ fn a_sweep_goes_on_past_known_failures() {
     fs::write(service.join("gate.toml"), GATE).unwrap();
     let gate = || run(service, "gate gate.toml --seed 1 --test-count 1 --json");
     let mut findings = String::new();
-    for name in ["test-fails-without-faults/broken", "failed-test/twice", "failed-test/never"] {
-        let name = format!("a/commands-pass/{name}/Wrong@");
+    for name in [
+        "test-fails-without-faults/broken/Wrong@",
+        "failed-test/twice/Wrong@/after-recovery",
+        "failed-test/never/Wrong@/after-recovery",
+    ] {
+        let name = format!("a/commands-pass/{name}");
         let failures = gate().expect_code(INVALID).json()["summary"]["failures"].clone();
         assert_eq!(failures[&name]["status"], "new", "{failures}");
         findings += &format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01\n");
@@ -291,4 +295,51 @@ fn the_next_point_does_not_hide_late_harm() {
     checked_by("bash check.sh", service, "sim two.toml")
         .expect_code(INVALID)
         .expect_words(&["shipped twice"]);
+}
+
+#[requires("redis-server")]
+#[test]
+fn what_the_tests_do_after_the_last_point_is_judged() {
+    let after_restart = |steps: &str| {
+        format!(
+            "mkdir $OLDPWD/started || while :; do db BLMOVE jobs jobs LEFT LEFT 0; job=$reply; {steps}; done"
+        )
+    };
+    let may_skip = TEST.replace("{ echo still queued; exit 1; }", "skipped='<skipped/>'")
+        + "\necho \"<testsuite><testcase name='a'/><testcase name='b'>$skipped</testcase></testsuite>\" > $1/a.xml";
+    for (steps, code, words) in [
+        (&*format!("{ONCE}; db RPUSH shipped $job"), INVALID, "shipped twice"),
+        ("sleep 999", UNKNOWN, "skips tests"),
+    ] {
+        let service = service(ONCE);
+        let worker = service.path().join("worker.sh");
+        fs::write(&worker, format!("{}\n{}", after_restart(steps), fs::read_to_string(&worker).unwrap()))
+            .unwrap();
+        fs::write(service.path().join("test.sh"), &may_skip).unwrap();
+        fs::write(
+            service.path().join("gate.toml"),
+            format!("{GATE}\nsweep = ['kill after worker to db: LMOVE …']"),
+        )
+        .unwrap();
+        run(service.path(), "gate gate.toml --seed 1 --test-count 1")
+            .expect_code(code)
+            .expect_words(&[words]);
+    }
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_known_failure_does_not_stand_for_the_rest_of_a_list_of_points() {
+    let service = service(TWICE);
+    let report = "echo '<testsuite><testcase name=\"a\"/><testcase name=\"twice\"><failure type=\"A\"/></testcase></testsuite>' > $1/a.xml; exit";
+    fs::write(service.path().join("check.sh"), CHECK.replace("echo shipped twice; exit 1", report)).unwrap();
+    let known = "['a/commands-pass/failed-test/twice/A@/after-recovery']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
+    fs::write(service.path().join("findings.toml"), known).unwrap();
+    for (points, code) in [
+        (&["kill before worker to db: LREM …"][..], 0),
+        (&["kill before worker to db: LREM …", "cut before worker to db: LREM …"], UNKNOWN),
+    ] {
+        fs::write(service.path().join("gate.toml"), format!("{GATE}\nsweep = {points:?}")).unwrap();
+        run(service.path(), "gate gate.toml --seed 1 --test-count 1").expect_code(code);
+    }
 }

@@ -14,7 +14,7 @@
 //! - [`turns`] schedules the partitions of a history, and [`order`] checks an order against real time.
 //! - [`counterexample`] reduces a violation to a few operations, and [`differing`] abbreviates their states.
 
-// The modules are public for `labrys-checker`, whose explanations and online check resume the searches. They are no interface for users.
+// The modules are public for `labrys-checker`, whose explanations resume the searches. They are no interface for users.
 #![allow(missing_docs)]
 
 mod best_first;

@@ -85,8 +85,6 @@ pub(crate) type Replayed = Result<(), (u32, String)>;
 pub(crate) trait AnyCalls: Sync {
     /// Appends the call of `operation` and returns its interval, or `None` if the model ignores the operation.
     fn push(&mut self, operation: &Operation) -> Result<Option<Interval<()>>, ModelError>;
-    /// Keeps only the calls at `positions`, which must be ascending.
-    fn keep(&mut self, positions: &[u32]);
     fn hash_of(&self, call: u32) -> u64;
     fn are_equal(&self, one: u32, other: u32) -> bool;
     fn is_pure(&self, call: u32) -> bool;
@@ -118,13 +116,6 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
         let without_call = interval.with(());
         self.calls.push(interval.call);
         Ok(Some(without_call))
-    }
-
-    fn keep(&mut self, positions: &[u32]) {
-        for (target, &position) in positions.iter().enumerate() {
-            self.calls.swap(target, position as usize);
-        }
-        self.calls.truncate(positions.len());
     }
 
     fn hash_of(&self, call: u32) -> u64 {
@@ -218,13 +209,6 @@ impl<'m> Operations<'m> {
 
     pub fn extend(&mut self, operations: &[Operation]) -> Result<(), ModelError> {
         operations.iter().try_for_each(|operation| self.push(operation).map(|_| ()))
-    }
-
-    pub fn retain(&mut self, is_kept: impl Fn(&Interval<()>) -> bool) {
-        let kept = (0..).zip(&self.intervals).filter(|(_, interval)| is_kept(interval));
-        let kept: Vec<u32> = kept.map(|(position, _)| position).collect();
-        self.calls.keep(&kept);
-        self.intervals.retain(is_kept);
     }
 
     /// Returns the IDs of the operations at `positions`.

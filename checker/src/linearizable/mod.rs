@@ -11,7 +11,6 @@
 //! - `linearization` replays every order found before the verdict is `valid`.
 //! - `explain`, `surviving`, `finding`, `minimal`, `anomaly` and `reason` build the evidence for an invalid partition; `further` looks for
 //!   other anomalies in it. [`removal`] says which operations a counterexample can do without.
-//! - [`online`] and `resumable` check a history while it grows.
 
 mod anomaly;
 mod erased;
@@ -23,18 +22,16 @@ mod impasse;
 mod in_sequence;
 mod linearization;
 pub(crate) mod minimal;
-pub mod online;
 mod parts;
 mod polynomial;
 mod reason;
 pub mod removal;
-mod resumable;
 mod surviving;
 
 use std::collections::BTreeMap;
 
 use labrys_history::{History, Operation, Value};
-use labrys_search::budget::{Budget, Exhausted, Meter};
+use labrys_search::budget::{Exhausted, Meter};
 use labrys_search::{breadth, compiled, crashed, frontier, path, problem, race, search, solve};
 
 pub use crate::types::checker::Algorithm;
@@ -47,7 +44,6 @@ use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::model::{Model, ModelError};
 use crate::types::verdict::{CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics};
 use impasse::{Impasse, Order};
-use online::Online;
 pub(crate) use parts::combine;
 use polynomial::Checked;
 use problem::Problem;
@@ -90,12 +86,6 @@ impl Linearizable {
     /// Returns the error for the first operation that it cannot interpret.
     pub fn knows(&self, operations: &[Operation]) -> Result<(), ModelError> {
         Operations::on(&*self.model).extend(operations)
-    }
-
-    /// Starts an incremental check of a growing history. The history is not known yet, so `Model::prepared` is not called to specialize
-    /// the model.
-    pub fn online<'b>(&'b self, budget: Budget<'b>) -> Online<'b> {
-        Online::new(&*self.model, budget)
     }
 }
 

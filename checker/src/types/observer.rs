@@ -125,12 +125,8 @@ pub enum Observation {
     /// The result of a check that is possible only during the run, e.g. by an oracle of the simulator.
     /// [`RecordedFinding`](crate::invariants::RecordedFinding) puts it into the verdict.
     Finding { check: String, validity: Validity, reason: String },
-    /// A signal or `--fail-fast` stopped the run before its time limit. `event` is the index of the violation, if there was one.
-    StoppedEarly {
-        what: String,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        event: Option<u64>,
-    },
+    /// A signal or `--fail-fast` stopped the run before its time limit.
+    StoppedEarly { what: String },
     /// A node's machine has been out of reach or out of order for `age_ms`, which no fault had asked for. If that `is_final`, it ends the run.
     HostLost { node: String, what: String, age_ms: u64, is_final: bool },
     /// The nodes were running already, so the run has no `Exit` of theirs. If it `watches_processes`, it ends with a `Finding` about them.

@@ -12,7 +12,6 @@ mod locks;
 mod manifest;
 mod minimal;
 mod nodes;
-mod online;
 mod planted;
 mod preconditions;
 mod registers;

@@ -70,13 +70,11 @@ impl Attempt {
             return Attempt { skipped: Some(missing), ..Attempt::of(bug) };
         }
         let run = |is_control: bool| {
-            // A run that should show the bug can stop at its first violation.
-            let overrides = TestOptions { fail_fast: (!is_control).then_some(true), ..overrides.clone() };
             let kind = if is_control { " control" } else { "" };
             let log = |run: &RunResult| {
                 (runner.log)(&format!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed))
             };
-            runner.run_series(&RunRequest::new(overrides.or(bug.options(is_control))), series, log)
+            runner.run_series(&RunRequest::new(overrides.clone().or(bug.options(is_control))), series, log)
         };
         Attempt { runs: run(false), controls: run(true), ..Attempt::of(bug) }
     }

@@ -10,7 +10,7 @@ use labrys_harness::error::usage;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::story::Story;
 
-use crate::run::{Listener, Message, Original, Purpose, Recording, RunRequest};
+use crate::run::{Listener, Message, Original, Purpose, Recording, RunRequest, Until};
 use crate::runs::{RecordedRun, read_json, read_optional};
 
 /// A file of options. If it lies in the directory of a simulated run, simulated runs of it get that run's paths and variables.
@@ -72,7 +72,13 @@ impl CampaignFile {
             is_same_test: given.clone().without_system().or(self.options.clone()) == self.options,
             is_elsewhere: given.system.is_none() && self.is_system_elsewhere,
         };
+        let until = match (&self.recording, &options.failure) {
+            (Some(recording), _) => Until::as_before(recording.stopped_by.clone()),
+            (None, Some(failure)) => Until::Recurrence(failure.clone()),
+            (None, None) => Until::NewViolation,
+        };
         RunRequest {
+            until,
             purpose: Purpose::Replay(Box::new(original)),
             recording: self.recording.clone(),
             ..RunRequest::new(options)

@@ -52,6 +52,7 @@ pub fn inspect(
             .into_iter()
             .map(Message::Warning)
             .for_each(listener);
+        execution.stop_like(recording)?;
     }
     execution.supervision.probes.stop_at = Some(at);
     let mut status = None;

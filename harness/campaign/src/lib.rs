@@ -18,6 +18,7 @@ pub mod gate;
 pub mod inspect;
 mod ledger;
 mod parallel;
+mod real_nodes;
 pub mod run;
 mod runner;
 pub mod runs;

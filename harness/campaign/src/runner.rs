@@ -5,12 +5,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use labrys_checker::verdict::Validity;
+use labrys_checker::failure::Failure;
+use labrys_checker::verdict::{Anomaly, Validity};
 use labrys_harness::config::{Sweep, TestConfig, TestOptions};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::Problem;
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 
+use crate::real_nodes::on_real_nodes;
+use crate::result::SWEEP;
 use crate::run::{self, Listener, Message, RunRequest, child};
 use crate::sweep::{SweepLimits, Sweeper};
 use crate::{Ledger, RunResult, Series, Shard, fix, job_count, runs};
@@ -26,6 +31,10 @@ pub struct Runner {
     pub results: Vec<PathBuf>,
     /// The limits of a request that stands for a sweep.
     pub sweep: SweepLimits,
+    /// What it adds to the [`known`](RunRequest::known) failures of each request.
+    pub(crate) known: BTreeSet<String>,
+    /// Whether simulated runs go to real nodes instead, where that is possible.
+    pub(crate) prefers_real_nodes: bool,
     /// The warnings that have been logged. Most apply to every run of a series.
     warned: Arc<Mutex<BTreeSet<String>>>,
     ledger: Option<Arc<Ledger>>,
@@ -39,6 +48,8 @@ impl Runner {
             log,
             results: Vec::new(),
             sweep: SweepLimits::default(),
+            known: BTreeSet::new(),
+            prefers_real_nodes: false,
             warned: Arc::default(),
             ledger: None,
         }
@@ -71,7 +82,21 @@ impl Runner {
             if config.sweep == Sweep::WHOLE && request.options.failure.is_none() {
                 return self.run_sweep(request, config.seed, deadline, listener);
             }
-            let result = self.call(request, &config, deadline, listener)?;
+            let real = if self.prefers_real_nodes { on_real_nodes(&request.options) } else { None };
+            if let Some(real) = &real
+                && let Some(result) = self.run_on_real_nodes(request, real, deadline, listener)
+            {
+                return Ok(result);
+            }
+            let mut result = self.call(request, &config, deadline, listener)?;
+            result.has_not_started_on_real_nodes = real.is_some();
+            let follows_fault = |it: &Failure| it.id.anomaly != Some(Anomaly::TestFailsWithoutFaults);
+            if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
+                result.add_undecided(
+                    SWEEP,
+                    "a list of points ends at its first failure. Give that point a campaign of its own",
+                );
+            }
             match &request.options.failure {
                 Some(failure) if config.capabilities().replays => {
                     // Only a whole sweep shows a fix.
@@ -90,6 +115,40 @@ impl Runner {
         };
         perform()
             .unwrap_or_else(|error| RunResult::failed(request.options.seed.map_or(0, |seed| seed.0), &error))
+    }
+
+    /// Returns `None` if the nodes do not start, for which the sandbox or the machine may be to blame.
+    fn run_on_real_nodes(
+        &self,
+        request: &RunRequest,
+        config: &TestConfig,
+        deadline: Option<Instant>,
+        listener: Listener<'_>,
+    ) -> Option<RunResult> {
+        let request = RunRequest { options: config.to_options(), is_sandboxed: true, ..request.clone() };
+        let directory = Mutex::new(None);
+        let called = self.call(&request, config, deadline, &|message| {
+            if let Message::Began(_, path) = &message {
+                *lock(&directory) = Some(path.clone());
+            }
+            listener(message);
+        });
+        let directory = lock(&directory).as_deref().and_then(|path| RunDirectory::open(path).ok());
+        let has_history =
+            directory.is_some_and(|it| it.history().metadata().is_ok_and(|file| file.len() > 0));
+        let result = match called {
+            Ok(result) => result,
+            Err(error) if has_history || interrupt::received().is_some() => {
+                RunResult::failed(config.seed.0, &error)
+            }
+            Err(error) => {
+                listener(Message::Warning(format!(
+                    "this run is simulated, because it does not start on real nodes: {error:#}"
+                )));
+                return None;
+            }
+        };
+        Some(RunResult { is_on_real_nodes: true, ..result })
     }
 
     fn run_sweep(
@@ -142,20 +201,28 @@ impl Runner {
         // Random options depend on what the machine can do, which looks different from inside namespaces.
         let options = TestOptions { failure: request.options.failure.clone(), ..config.to_options() };
         let mut resolved = RunRequest { options, ..request.clone() };
+        resolved.known.extend(self.known.iter().cloned());
         resolved.results.extend_from_slice(&self.results);
         child::call(&self.program, run::COMMAND, &resolved, deadline, listener)
     }
 
-    /// Performs one of many runs. Of its messages, only new warnings are logged.
+    /// Performs one of many runs. Of its messages, only failures and new warnings are logged.
     pub fn run_quietly(&self, request: &RunRequest) -> RunResult {
         self.run(request, &|message| self.log_new_warning(request, message))
     }
 
     pub(crate) fn log_new_warning(&self, request: &RunRequest, message: Message) {
-        if let (Message::Warning(warning), Some(seed)) = (message, request.options.seed)
-            && lock(&self.warned).insert(warning.clone())
-        {
-            self.warn(&format!("seed {seed}: {warning}"));
+        let Some(seed) = request.options.seed else { return };
+        match message {
+            Message::Warning(warning) if lock(&self.warned).insert(warning.clone()) => {
+                self.warn(&format!("seed {seed}: {warning}"))
+            }
+            Message::Failure(news) => (self.log)(&format!("seed {seed}: {news}")),
+            Message::Warning(_)
+            | Message::Progress(_)
+            | Message::Began(..)
+            | Message::Note(_)
+            | Message::Step(..) => {}
         }
     }
 
@@ -169,7 +236,7 @@ impl Runner {
         // Only lower seeds count, so the first run with a problem has its story, whatever the number of jobs.
         let seen: Mutex<Vec<(u64, Problem)>> = Mutex::default();
         series.execute(jobs_for(&request.options, series.jobs, series.seeds.remaining()), |seed| {
-            let mut request = request.clone().with_seed(seed);
+            let mut request = RunRequest { is_one_of_many: true, ..request.clone().with_seed(seed) };
             request.seen.extend(
                 lock(&seen).iter().filter(|(other, _)| *other <= seed).map(|(_, problem)| problem.clone()),
             );

@@ -143,6 +143,24 @@ impl RunDirectory {
         output::mark_run(&self.path)
     }
 
+    /// Deletes all that the run has written, so that it can begin again.
+    pub fn clear(&self) -> std::io::Result<()> {
+        std::fs::remove_dir_all(&self.path)?;
+        std::fs::create_dir_all(self.internal())?;
+        output::mark_run(&self.path)
+    }
+
+    /// Deletes the run, and `OUT/latest` if that has pointed to it.
+    pub fn remove(&self) -> Result<()> {
+        std::fs::remove_dir_all(&self.path).with_context(|| self.path.display().to_string())?;
+        let latest = self.path.ancestors().nth(2).context("a run lies in OUT/NAME")?.join("latest");
+        if !latest.exists() {
+            // Another run may have removed the link.
+            let _ = std::fs::remove_file(latest);
+        }
+        Ok(())
+    }
+
     /// Returns the files with the messages of the two executions from which a sweep takes its points.
     pub fn messages(&self) -> [PathBuf; 2] {
         ["messages-1.jsonl", "messages-2.jsonl"].map(|name| self.internal().join(name))

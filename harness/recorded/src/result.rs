@@ -70,7 +70,7 @@ pub struct RunResult {
     /// The run's distinct violations: [`Failure::all`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violates: Vec<Failure>,
-    /// The checks of an invalid run that are unknown, unless the violation ended the run.
+    /// The checks of an invalid run that are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<Failure>,
     /// Time from the start of the run to the event that completes the first violation.
@@ -97,6 +97,12 @@ pub struct RunResult {
     /// Whether the run is unknown only because its faults have met no operation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_missed_operations: bool,
+    /// Whether a simulated campaign has spent this run on real nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_real_nodes: bool,
+    /// Whether it has tried to, and has simulated the run after all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_not_started_on_real_nodes: bool,
     /// What the sweep has tried, if the result stands for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sweep: Option<Swept>,
@@ -110,8 +116,9 @@ impl RunResult {
                 && (check.validity != Validity::Valid || [FIXED, SWEEP].contains(&&*check.checker))
         };
         let deciding = verdict.checks.iter().find(decides);
-        let goes_on = verdict.validity == Validity::Invalid && !config.fail_fast;
-        let undecided = verdict.checks.iter().filter(|check| goes_on && check.validity == Validity::Unknown);
+        let is_invalid = verdict.validity == Validity::Invalid;
+        let undecided =
+            verdict.checks.iter().filter(|check| is_invalid && check.validity == Validity::Unknown);
         let gaps =
             Vec::from_iter(verdict.coverage.iter().flat_map(|it| &it.gaps).filter(|gap| gap.is_decisive()));
         let objections = verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
@@ -159,6 +166,11 @@ impl RunResult {
     pub fn directory_of(&self, failure: &FailureId) -> Option<&Path> {
         let own = self.sweep.iter().flat_map(|sweep| &sweep.runs).find(|(id, _)| id == failure);
         own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
+    }
+
+    /// Notes what a violation has kept from being decided. That counts if the violation is a known one.
+    pub fn add_undecided(&mut self, check: &str, reason: &str) {
+        self.undecided.push(Failure { id: FailureId::of_checker(check), message: reason.to_owned() });
     }
 
     /// Returns whether the run has this verdict.

@@ -19,7 +19,6 @@
 
 mod deployment;
 pub mod doctor;
-mod fail_fast;
 pub mod faults;
 pub mod heal;
 pub mod interpreter;

@@ -58,6 +58,12 @@ impl Bug {
             && signature.with.iter().all(|pattern| files.iter().any(|file| is_in(pattern, file)))
     }
 
+    /// Like [`Bug::looks_like`], for a run whose files are not complete yet.
+    pub fn may_look_like(&self, failure: &str) -> bool {
+        let signature = self.signature.clone().map(|signature| Signature { with: Vec::new(), ..signature });
+        Bug { signature, ..self.clone() }.looks_like(failure, &[])
+    }
+
     /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its control.
     pub fn options(&self, is_control: bool) -> TestOptions {
         let test = self.test.clone().unwrap_or_default();

@@ -7,8 +7,11 @@ pub const SECOND: i64 = 1_000_000_000;
 /// The resolution of the coarse clocks: a tick of a kernel with `CONFIG_HZ=250`, as Debian's.
 pub const TICK_NS: i64 = 4 * MILLISECOND;
 
-/// The monotonic clock at the start of a run. Programs subtract their timeouts from it, and expect a positive result.
-pub const UPTIME_NS: i64 = 100_000 * SECOND;
+/// Returns the monotonic clock at the start of a run: one to thirteen days, by the seeded fraction of a second in its wall time. Programs
+/// subtract their timeouts from it, and expect a positive result.
+pub fn first_uptime_ns(epoch_ns: i64) -> i64 {
+    100_000 * SECOND + epoch_ns % SECOND * 999_983
+}
 
 const MILLION: i128 = 1_000_000;
 
@@ -61,8 +64,8 @@ impl Clock {
         Clock {
             epoch_ns,
             since_ns: 0,
-            monotonic_ns: UPTIME_NS,
-            lead_ns: epoch_ns - UPTIME_NS,
+            monotonic_ns: first_uptime_ns(epoch_ns),
+            lead_ns: epoch_ns - first_uptime_ns(epoch_ns),
             rate_ppm: MILLION,
         }
     }

@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use super::clock::Scale;
 use super::layout::{GAP_UNIT_BYTES, Layout};
 use super::memory::Memory;
+use super::race_points::Places;
 use super::sys::{self, Breakpoints, CLOCK_PAGE, Event, Readable as _, Registers, Tid, Until};
 use super::vdso::{self, PAGE_BYTES};
 use super::world::{TimerId, Trust, World, identity};
@@ -33,7 +34,7 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let process = world.process_of(tid);
     process.program = file;
     process.is_fork = false;
-    process.race_points = None;
+    process.places = Places::Unknown;
     process.trap_action = None;
     process.exact_naps = is_go(&program).then_some(0);
     if !is_controller {

@@ -3,12 +3,13 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
-//! | `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
+//! | `busy_loops`, `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
 //! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
 //! | `slow_points`, `watchdog`, `deadlock` | where threads stall, and what happens to those that never stop, or never go on |
 //! | `calls` | the table of system calls, and their emulations |
 //! | `scheduler` | the main loop |
 
+mod busy_loops;
 mod calls;
 mod clock;
 mod deadlock;
@@ -35,6 +36,7 @@ mod world;
 
 use std::fs::File;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use crate::error::Doing;
 use crate::{Config, Error, Summary};
@@ -42,9 +44,36 @@ use crate::{Config, Error, Summary};
 pub fn run(config: &Config, visit: impl FnOnce(&Path)) -> Result<Summary, Error> {
     let trace = File::create(&config.trace).doing(&format!("creating {}", config.trace.display()))?;
     let started = std::time::SystemTime::now();
+    let _claim = sandbox::stay_on_one_cpu().doing("choosing a CPU")?;
     sandbox::run_as_init(
         config,
         |mirror, await_visit| scheduler::supervise(config, trace, started, mirror, await_visit),
         visit,
     )
+}
+
+pub fn run_untraced(config: &Config) -> Result<(), Error> {
+    sandbox::run_as_init(
+        config,
+        |mirror, _| {
+            let ended = await_program(config, mirror).doing("running the program");
+            // No tracer holds what is left.
+            sandbox::reap_all();
+            ended
+        },
+        |_| (),
+    )
+}
+
+fn await_program(config: &Config, mut mirror: mirror::Mirror) -> std::io::Result<()> {
+    const POLL_INTERVAL: Duration = Duration::from_millis(20);
+    let mut child = sys::confine(&mut sandbox::first_command(config)?).spawn()?;
+    while child.try_wait()?.is_none() {
+        if sys::take_interrupt() {
+            sys::kill(child.id().cast_signed(), None, libc::SIGTERM)?;
+        }
+        mirror.update(Instant::now())?;
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
 }

@@ -11,6 +11,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rand::Rng as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -19,12 +20,14 @@ use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, mount_bind, move_mount, open_tree};
 use rustix::process::{PidfdFlags, Resource, Rlimit, Signal, getpid, getrlimit, pidfd_open, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 
-use super::mirror::Mirror;
+use super::mirror::{Mirror, Referee};
 use super::sys;
 use crate::error::Doing;
-use crate::{Config, DIRECTORY, Error, Summary, places};
+use crate::{Config, DIRECTORY, Error, OUTPUT, places};
 
 /// The directories that are replaced with empty ones. `/sys` describes the real machine.
 pub const REPLACED: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/dev/shm", "/sys"];
@@ -34,12 +37,13 @@ const VISIT: [u8; 1] = [0];
 
 /// Runs `body` as PID 1 of new namespaces, in a copy of the configured directory. `body` may call its function once, which waits while
 /// `visit` runs in this process, with the path of the mount namespace.
-pub fn run_as_init(
+pub fn run_as_init<T: Serialize + DeserializeOwned>(
     config: &Config,
-    body: impl FnOnce(Mirror, &dyn Fn() -> io::Result<()>) -> Result<Summary, Error>,
+    body: impl FnOnce(Mirror, &dyn Fn() -> io::Result<()>) -> Result<T, Error>,
     visit: impl FnOnce(&Path),
-) -> Result<Summary, Error> {
-    let _claim = stay_on_one_cpu().doing("choosing a CPU")?;
+) -> Result<T, Error> {
+    let referee =
+        config.referee.as_ref().map(Referee::open).transpose().doing("opening the pipes of the referee")?;
     sys::catch_interrupts().doing("catching signals")?;
     enter_namespaces()
         .doing("creating namespaces (`labrys doctor` checks whether this machine allows them)")?;
@@ -48,7 +52,8 @@ pub fn run_as_init(
     let init = move || {
         let await_visit = || (&writer).write_all(&VISIT).and_then(|()| (&writer).read_exact(&mut [0]));
         let body = |mirror| body(mirror, &await_visit);
-        let result = die_with_parent(&parent).doing("starting").and_then(|()| in_sandbox(config, body));
+        let result =
+            die_with_parent(&parent).doing("starting").and_then(|()| in_sandbox(config, referee, body));
         // This fails only if the parent is gone.
         let _ = (&writer).write_all(&serde_json::to_vec(&result).expect("the result has no map"));
     };
@@ -92,10 +97,11 @@ fn die_with_parent(parent: &OwnedFd) -> io::Result<()> {
     if has_died { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
 }
 
-fn in_sandbox(
+fn in_sandbox<T>(
     config: &Config,
-    body: impl FnOnce(Mirror) -> Result<Summary, Error>,
-) -> Result<Summary, Error> {
+    referee: Option<Referee>,
+    body: impl FnOnce(Mirror) -> Result<T, Error>,
+) -> Result<T, Error> {
     // This descriptor belongs to the old mount namespace, where the directory stays writable.
     let directory =
         File::open(&config.directory).doing(&format!("opening {}", config.directory.display()))?;
@@ -115,10 +121,34 @@ fn in_sandbox(
     mount_file_systems(config).doing("mounting the file systems (Linux 5.12 or later is needed)")?;
     set_limits().doing("setting resource limits")?;
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;
-    let result = body(Mirror::new(&config.mirrored, &outside));
+    let result = body(Mirror::new(&config.mirrored, &outside, referee));
     // What is left is stopped, so no file changes any more.
     let copied = copy_tree(Path::new(DIRECTORY), &outside).doing("copying the directory out");
+    reap_all();
     result.and_then(|summary| copied.map(|()| summary))
+}
+
+/// Kills and reaps what is left. The kernel would do so too, but without adding their CPU time to that of our children.
+pub fn reap_all() {
+    assert!(getpid().is_init(), "-1 must mean only the processes of the run");
+    if sys::kill(-1, None, libc::SIGKILL).is_ok() {
+        while rustix::io::retry_on_intr(|| sys::wait(None, true)).is_ok() {}
+    }
+}
+
+/// Returns the command of the configured program.
+pub fn first_command(config: &Config) -> io::Result<Command> {
+    // The child could not report a failed exec: its `write` stops for a tracer that does not follow it yet.
+    rustix::fs::access(&config.program, rustix::fs::Access::EXEC_OK)?;
+    let output = File::options().create(true).append(true).open(Path::new(DIRECTORY).join(OUTPUT))?;
+    const INPUT: &str = "/run/labrys-input";
+    std::fs::write(INPUT, &config.input)?;
+    let input = File::open(INPUT)?;
+    std::fs::remove_file(INPUT)?;
+    let mut command = Command::new(&config.program);
+    command.args(&config.arguments).env_clear().envs(config.environment.iter().cloned());
+    command.current_dir(DIRECTORY).stdin(input).stdout(output.try_clone()?).stderr(output);
+    Ok(command)
 }
 
 fn path_of(file: &impl AsRawFd) -> PathBuf {
@@ -163,6 +193,9 @@ impl Views {
             views.mounts.insert(places::HERE.into(), here.clone());
             views.links.insert(places::ORIGIN.into(), here.clone());
             views.add_ancestors(here, &config.visible);
+        }
+        for (number, real) in config.caches.values().enumerate() {
+            views.mounts.insert(format!("{}/lower", layers_of_cache(number)).into(), real.clone());
         }
         views.mounts.retain(|_, real| real.exists());
         views
@@ -221,6 +254,15 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
     if let Some(here) = &config.here {
         mount_copy(here, config)?;
     }
+    for (number, inside) in config.caches.keys().enumerate() {
+        let layers = layers_of_cache(number);
+        // Without its cache, a build only takes longer.
+        let is_mounted = mount_overlay(&format!("{layers}/lower"), &layers, inside).is_ok();
+        // Go's cache also has the results of tests. It ignores those from before this time, and so runs the tests.
+        if is_mounted && inside.ends_with("go-build") {
+            std::fs::write(inside.join("testexpire.txt"), format!("{}\n", i64::MAX))?;
+        }
+    }
     let count = processors(config);
     (0..count).try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;
     let list = if count == 1 { "0\n".to_owned() } else { format!("0-{}\n", count - 1) };
@@ -229,10 +271,22 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
 }
 
+fn layers_of_cache(number: usize) -> String {
+    format!("{}/layers/{number}", places::MOVED)
+}
+
+/// Shows `lower` at `target`. Changes go to `changes` in the directory `layers`.
+fn mount_overlay(lower: &str, layers: &str, target: &Path) -> io::Result<()> {
+    let [upper, work] = ["changes", "work"].map(|name| format!("{layers}/{name}"));
+    [target, upper.as_ref(), work.as_ref()].iter().try_for_each(std::fs::create_dir_all)?;
+    let options =
+        std::ffi::CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
+    Ok(mount("overlay", target, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
+}
+
 /// Provides [`places::COPY`].
 fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
-    let [upper, work] = ["changes", "work"].map(|name| format!("{}/{name}", places::MOVED));
-    [places::COPY, &upper, &work].iter().try_for_each(std::fs::create_dir_all)?;
+    let upper = format!("{}/changes", places::MOVED);
     // An overlay does not show the files that are mounted in its lower directory.
     for name in config.probes.substitutes.iter().filter_map(|(_, file)| file.strip_prefix(here).ok()) {
         let copy = Path::new(&upper).join(name);
@@ -249,13 +303,7 @@ fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
         std::fs::create_dir_all(whiteout.with_file_name(""))?;
         mknodat(CWD, whiteout, FileType::CharacterDevice, Mode::empty(), 0)?;
     }
-    let options = std::ffi::CString::new(format!(
-        "lowerdir={},upperdir={upper},workdir={work},userxattr",
-        places::HERE
-    ))?;
-    if let Err(error) =
-        mount("overlay", places::COPY, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)
-    {
+    if let Err(error) = mount_overlay(places::HERE, places::MOVED, places::COPY.as_ref()) {
         std::fs::write(places::COPY_ERROR, error.to_string())?;
         std::fs::remove_dir(places::COPY)?;
         std::os::unix::fs::symlink(places::HERE, places::COPY)?;
@@ -285,7 +333,7 @@ fn set_limits() -> rustix::io::Result<()> {
 
 /// Confines this process and its descendants to one CPU, where switching threads is cheapest. Prefers a CPU that no other run has
 /// claimed, and returns the claim: a socket with an abstract name, which disappears with the process.
-fn stay_on_one_cpu() -> rustix::io::Result<Option<UnixDatagram>> {
+pub fn stay_on_one_cpu() -> rustix::io::Result<Option<UnixDatagram>> {
     let (allowed, current) = (sched_getaffinity(None)?, sched_getcpu());
     let claim = |cpu: usize| {
         let name = SocketAddr::from_abstract_name(format!("labrys-cpu-{cpu}")).ok()?;

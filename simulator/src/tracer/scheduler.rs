@@ -2,14 +2,13 @@
 
 use std::fs::File;
 use std::os::fd::AsFd;
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use rand::Rng as _;
 use rustix::event::{PollFd, Timespec, poll};
 use rustix::io::retry_on_intr;
 
+use super::busy_loops::MAX_LOOPS;
 use super::calls::{self, Files};
 use super::clock::{Deadline, MICROSECOND, SECOND, Scale};
 use super::deadlock;
@@ -17,15 +16,16 @@ use super::exec::{self, Trapped};
 use super::instruction::{Stepped, step};
 use super::mirror::Mirror;
 use super::race_points::{Passage, RacePoints};
+use super::sandbox::first_command;
 use super::slow_points::{SlowPoints, Visit};
 use super::stacks::Stacks;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use super::vdso;
 use super::watchdog::{self, Stop, Watchdog};
-use super::world::{Pending, Role, SinceCall, State, Wait, World, before_call};
+use super::world::{Pending, Process, Role, SinceCall, State, Wait, World, before_call};
 use crate::device::Notice;
 use crate::error::Doing;
-use crate::{CLOCK_FILE, Config, DIRECTORY, Error, OUTPUT, Summary, trace};
+use crate::{CLOCK_FILE, Config, Error, Summary, trace};
 
 /// The virtual time that a thread takes from one [step](Role::Step) to the next, unless it reads clocks very often. Time moves in whole
 /// multiples of this, so that one more reading, as for a line of a log, changes nothing.
@@ -72,7 +72,6 @@ struct Scheduler {
     slow_points: SlowPoints,
     watchdog: Watchdog,
     stacks: Stacks,
-    mirror: Mirror,
     /// The number of stops since all threads last waited for something.
     busy_stops: i64,
     /// The true time at which the last stall ends. A thread that stalls counts as busy.
@@ -97,18 +96,20 @@ pub fn supervise(
     std::fs::write(CLOCK_FILE, [0; vdso::PAGE_BYTES as usize]).doing("creating the clock page")?;
     let clock = File::options().read(true).write(true).open(CLOCK_FILE).doing("opening the clock page")?;
     let page = ClockPage::map(&clock).doing("mapping the clock page")?;
-    let first = start(config).doing(&format!("starting {}", config.program.display()))?;
+    vary_process_ids(config);
+    let first = first_command(config)
+        .and_then(|mut command| sys::spawn_traced(&mut command, calls::filter()))
+        .doing(&format!("starting {}", config.program.display()))?;
     sys::start_ticks(watchdog::TICK).doing("starting the watchdog")?;
-    let mut world = World::new(config, first, page, trace::Writer::new(trace))?;
+    let mut world = World::new(config, first, page, trace::Writer::new(trace), mirror)?;
     sys::follow(first).doing(TRACING)?;
     exec::prepare(&mut world, first)?;
     let mut scheduler = Scheduler {
         world,
-        files: Files::new(started, &config.visible),
+        files: Files::new(started, config),
         slow_points: SlowPoints::new(config),
         watchdog: Watchdog::default(),
         stacks: Stacks::default(),
-        mirror,
         busy_stops: 0,
         stalled_until_ns: 0,
         last_turn_ns: 0,
@@ -127,6 +128,7 @@ pub fn supervise(
         calls: scheduler.calls,
         digest,
         stalls: scheduler.slow_points.stalls,
+        busy_loops: scheduler.world.busy_loops.into_found(),
         machine: [
             ("the kernel".to_owned(), kernel),
             ("the processor".to_owned(), scheduler.world.processor.identity()),
@@ -139,18 +141,10 @@ pub fn supervise(
     })
 }
 
-fn start(config: &Config) -> std::io::Result<Tid> {
-    // The child could not report a failed exec: its `write` stops for a tracer that does not follow it yet.
-    rustix::fs::access(&config.program, rustix::fs::Access::EXEC_OK)?;
-    let output = File::options().create(true).append(true).open(Path::new(DIRECTORY).join(OUTPUT))?;
-    const INPUT: &str = "/run/labrys-input";
-    std::fs::write(INPUT, &config.input)?;
-    let input = File::open(INPUT)?;
-    std::fs::remove_file(INPUT)?;
-    let mut command = Command::new(&config.program);
-    command.args(&config.arguments).env_clear().envs(config.environment.iter().cloned());
-    command.current_dir(DIRECTORY).stdin(input).stdout(output.try_clone()?).stderr(output);
-    sys::spawn_traced(&mut command, calls::filter())
+fn vary_process_ids(config: &Config) {
+    let last: u32 = config.seed.fork("process IDs").rng().random_range(1..2_000);
+    // A kernel that was built without checkpoints has no such file, and begins with 2.
+    let _ = std::fs::write("/proc/sys/kernel/ns_last_pid", last.to_string());
 }
 
 fn is_at_breakpoint(tid: Tid) -> Result<bool, Error> {
@@ -198,7 +192,7 @@ impl Scheduler {
             self.world.machine_of(tid).changes += 1;
             let account = self.world.process_of(tid).account;
             let began = Instant::now();
-            self.mirror.update(began).doing("copying files out")?;
+            self.world.mirror.update(began).doing("copying files out")?;
             self.turn(tid)?;
             self.files.forget_descriptor();
             if self.read_ns > 0 {
@@ -418,7 +412,7 @@ impl Scheduler {
         self.world.thread(tid).state = State::Blocked(Wait { deadline, ..Wait::default() });
     }
 
-    /// Gives a thread the breakpoints in its program's spin loops, and slow points in the remaining slots.
+    /// Gives a thread the breakpoints in its program's spin loops and busy loops, and slow points in the remaining slots.
     fn set_breakpoints(&mut self, tid: Tid) {
         let spin_points = self.watchdog.spin_points(self.world.process_of(tid));
         let mut wanted = Breakpoints::default();
@@ -431,6 +425,9 @@ impl Scheduler {
         }
         if self.world.thread(tid).since_call.spin_hits < MOST_HITS_PER_CALL {
             wanted[..spin_points.len()].copy_from_slice(&spin_points);
+        }
+        for (slot, address) in wanted[..MAX_LOOPS].iter_mut().rev().zip(self.busy_loops(tid)) {
+            *slot = address;
         }
         let old = std::mem::replace(&mut self.world.thread(tid).breakpoints, wanted);
         if old != wanted && sys::set_breakpoints(tid, old, wanted).is_err() {
@@ -448,6 +445,7 @@ impl Scheduler {
         self.world.page.set_now(before_ns);
         self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns(), limit_ns);
         let stop = self.next_stop(tid, signal)?;
+        self.files.settle_creation();
         self.files.stamps.settle(clock.read(Scale::Wall, before_ns));
         // Programs can write to the page.
         let at_ns = self.world.page.monotonic_ns().clamp(monotonic_ns, limit_ns);
@@ -514,7 +512,7 @@ impl Scheduler {
         Ok(stop)
     }
 
-    /// Resumes a thread until it stops for another reason than a race point at which it need not wait.
+    /// Resumes a thread until it stops for another reason than a race point or a busy loop, or has to wait there.
     fn run_past_race_points(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
         loop {
             sys::resume(tid, Until::Event, std::mem::take(&mut signal)).doing(TRACING)?;
@@ -522,40 +520,57 @@ impl Scheduler {
             if !matches!(stop, Stop::Event(Event::Signal(libc::SIGTRAP))) {
                 return Ok(stop);
             }
-            match self.at_race_point(tid)? {
-                None => return Ok(stop),
-                Some((_, Passage::Free)) => {}
-                Some((_, Passage::Stall(stall_ns))) => return Ok(Stop::Rest(stall_ns)),
-                Some((address, Passage::Step)) => {
-                    let stepped = step(&mut self.world, tid, address)?;
-                    if !matches!(stepped, Stepped::Stopped(Event::Ended(_))) {
-                        RacePoints::restore(tid, address).doing(TRACING)?;
-                    }
-                    if let Stepped::Stopped(event) = stepped {
-                        return Ok(Stop::Event(event));
-                    }
+            let registers = sys::registers(tid).doing(TRACING)?;
+            let stop = match sys::signal_information(tid).doing(TRACING)?[2] {
+                libc::SI_KERNEL => self.at_race_point(tid, registers)?,
+                libc::TRAP_HWBKPT if self.busy_loops(tid).contains(&registers.rip) => {
+                    watchdog::at_busy_loop(&mut self.world, tid, registers)?
                 }
+                _ => Some(stop),
+            };
+            if let Some(stop) = stop {
+                return Ok(stop);
             }
         }
     }
 
-    /// If a race point has caused a thread's SIGTRAP, moves the thread back there, and returns the address and what is to happen.
-    fn at_race_point(&mut self, tid: Tid) -> Result<Option<(u64, Passage)>, Error> {
-        let (now_ns, random) = (self.world.now_ns, self.world.thread(tid).random.beside(0));
-        let Some(points) = &mut self.world.process_of(tid).race_points else { return Ok(None) };
-        if sys::signal_information(tid).doing(TRACING)?[2] != libc::SI_KERNEL {
-            return Ok(None);
-        }
-        let registers = sys::registers(tid).doing(TRACING)?;
-        let address = registers.rip.wrapping_sub(1);
-        let Some(passage) = points.hit(tid, address, now_ns, random).doing(TRACING)? else {
-            if points.may_be_copy(tid, address) {
+    fn busy_loops(&mut self, tid: Tid) -> Vec<u64> {
+        let Process { account, layout, has_had_threads, .. } = *self.world.process_of(tid);
+        let addresses = if has_had_threads { self.world.busy_loops.of(account) } else { None };
+        addresses.into_iter().flatten().take(MAX_LOOPS).map(|&address| layout.with_gap(address)).collect()
+    }
+
+    /// Decides about a thread that has executed `int3`. Returns `None` if it can go on.
+    fn at_race_point(&mut self, tid: Tid, registers: Registers) -> Result<Option<Stop>, Error> {
+        let own_trap = Ok(Some(Stop::Event(Event::Signal(libc::SIGTRAP))));
+        let Some(points) = self.world.process_of(tid).places.race_points() else { return own_trap };
+        let (address, random) = (registers.rip.wrapping_sub(1), self.world.thread(tid).random.beside(0));
+        let Some(passage) =
+            points.borrow_mut().hit(tid, address, self.world.now_ns, random).doing(TRACING)?
+        else {
+            if RacePoints::may_be_copy(tid, address) {
                 return Err(Error::CopiedCode { thread: self.world.describe(tid) });
             }
-            return Ok(None);
+            return own_trap;
         };
         sys::set_registers(tid, Registers { rip: address, ..registers }).doing(TRACING)?;
-        Ok(Some((address, passage)))
+        Ok(match passage {
+            Passage::Free => None,
+            Passage::Stall(stall_ns) => Some(Stop::Rest(stall_ns)),
+            Passage::MayStall { code } => {
+                self.slow_points.at_race_point(&mut self.world, tid, address, code).map(Stop::Rest)
+            }
+            // The step would only hit the other breakpoint.
+            Passage::Step if self.world.thread(tid).breakpoints.contains(&address) => None,
+            Passage::Step => {
+                let stepped = step(&mut self.world, tid, address)?;
+                points.borrow_mut().patches.set(tid, address);
+                match stepped {
+                    Stepped::To(_) => None,
+                    Stepped::Stopped(event) => Some(Stop::Event(event)),
+                }
+            }
+        })
     }
 
     /// Prepares the new program. The process's other threads are gone, and this one now has the ID of the process, which is returned.

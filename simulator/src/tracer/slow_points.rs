@@ -3,13 +3,14 @@
 //! Computing takes next to no virtual time, so a request would be handled as if atomically, and stalls at uniformly random places almost
 //! never hit a given gap. Frequent stalls at a few places do: see DataCollider (Erickson et al., OSDI 2010) and TSVD (Li et al., SOSP 2019).
 //!
-//! A place is the site of a system call, or a hardware breakpoint. The addresses for breakpoints come from *surveys*, in which a thread is
+//! A place is the site of a system call, or one of the [race points](super::race_points). Java, Python and stripped programs have none of
+//! those, and get hardware breakpoints instead. Their addresses come from *surveys*, in which a thread is
 //! stepped for a while, so they need no symbols and may lie in generated code. A survey notes each atomic instruction and the one after it,
 //! each branch into code that no survey has seen, and the address at which it gives up, which is often in a long loop. Surveys begin at
 //! calls and at breakpoints, and so reach ever deeper.
 //!
-//! Sites of calls are chosen by their order and not by their address, so they survive a small change to the program. Surveys do not, so a
-//! replay makes none, and repeats the recorded [`Stall`]s.
+//! Sites of calls are chosen by their order and not by their address, so they survive a small change to the program. Breakpoints do not, so a
+//! replay chooses none, and repeats the recorded [`Stall`]s.
 //!
 //! Everything here follows from the seed and the execution. Stalls are too short to miss a heartbeat: longer ones are pauses, which the
 //! harness injects and records. A kill or a pause may arrive during a stall.
@@ -24,10 +25,10 @@ use rand::Rng as _;
 use super::clock::MILLISECOND;
 use super::instruction::{Instruction, Stepped, step};
 use super::memory::Memory;
-use super::race_points::RacePoints;
+use super::race_points::{Modules, Places};
 use super::random::Lots;
 use super::sys::{Event, Registers, Tid};
-use super::world::{FileId, World};
+use super::world::{FileId, State, World};
 use crate::{Config, Error, Site, Stall};
 
 /// Python hands over its lock only after 5 ms.
@@ -69,8 +70,8 @@ const LEAST_AGE_NS: i64 = 200 * MILLISECOND;
 const AMBUSH_BITS: RangeInclusive<u32> = 2..=8;
 const SHORT_PROGRAM_BURST_NS: i64 = 400 * MILLISECOND;
 
-/// One seed in so many surveys a lone command even if it could have race points. Only surveys reach libraries and generated code.
-const SURVEYS_ONE_IN: u32 = 4;
+/// A lone command that exits while it has other threads first waits for up to this long, which outlasts a few of their stalls.
+const MAX_EXIT_STALL_NS: i64 = 100 * MILLISECOND;
 
 /// How far a replay looks for an instruction that has moved.
 const FARTHEST_MOVE_BYTES: u64 = 2048;
@@ -204,8 +205,11 @@ pub struct SlowPoints {
     /// The sites that the running thread has passed, each with its stretch.
     passed: Vec<(u64, Site)>,
     has_slow_calls: bool,
+    /// The number of exits that have stalled.
+    exits: i64,
     has_breakpoints: bool,
     programs: Programs,
+    modules: Modules,
     /// For each machine, the true time by which it will have earned the stalls that it has had.
     earned_at_ns: BTreeMap<Ipv4Addr, i64>,
 }
@@ -220,9 +224,11 @@ impl SlowPoints {
             stalls: BTreeMap::new(),
             recorded: config.stalls.clone().map(|stalls| (config.seed, stalls)),
             passed: Vec::new(),
+            exits: 0,
             has_slow_calls: (1..5).contains(&kinds),
             has_breakpoints: kinds >= 3,
             programs: Programs { seed, steps, by_file: BTreeMap::new() },
+            modules: Modules::default(),
             earned_at_ns: BTreeMap::new(),
         }
     }
@@ -268,24 +274,57 @@ impl SlowPoints {
             && (world.is_slow_from_the_start
                 || world.now_ns - world.started_ns[&thread.process] >= LEAST_AGE_NS)
             && has_company()
-            && world.processes[&thread.process].race_points.as_ref().is_none_or(RacePoints::is_empty)
     }
 
-    /// Gives [`RacePoints`] to a lone command that has just created its first thread. They then replace the surveys.
-    pub fn at_new_thread(&self, world: &mut World, tid: Tid) {
-        let seed = self.programs.seed.fork("race points");
-        if world.is_slow_from_the_start
-            && world.is_on_node(tid)
-            && world.thread(tid).process != tid
-            && !Lots(seed.fork("surveys")).random_ratio(1, SURVEYS_ONE_IN)
-        {
-            world.process_of(tid).race_points.get_or_insert_with(|| RacePoints::arm(tid, seed));
+    fn may_survey(&self, world: &World, tid: Tid) -> bool {
+        let process = &world.processes[&world.threads[&tid].process];
+        // A survey would step through the breakpoints of busy loops, which a replay counts.
+        self.may_break(world, tid)
+            && process.places.race_points().is_none()
+            && world.busy_loops.of(process.account).is_none()
+    }
+
+    /// Gives breakpoints to a lone command that has just created its first thread.
+    pub fn at_new_thread(&mut self, world: &mut World, tid: Tid) {
+        if world.is_slow_from_the_start && world.is_on_node(tid) && world.thread(tid).process != tid {
+            self.find_places(world, tid);
         }
+    }
+
+    fn find_places(&mut self, world: &mut World, tid: Tid) {
+        if !matches!(world.process_of(tid).places, Places::Unknown) {
+            return;
+        }
+        // The parent would not know the breakpoints in the memory that it has lent.
+        if !world.threads.values().any(|it| matches!(it.state, State::Vforked(child) if child == tid)) {
+            let seed = self.programs.seed.fork("race points");
+            world.process_of(tid).places =
+                Places::find(tid, self.modules.code_of(tid), world.is_slow_from_the_start, seed);
+        }
+    }
+
+    /// Returns how long a thread of a server stalls at a race point, if it does.
+    pub fn at_race_point(&mut self, world: &mut World, tid: Tid, address: u64, code: u64) -> Option<i64> {
+        // A replay's hardware breakpoint cannot fire again before the instruction has been executed.
+        if !self.can_afford_stall(world, tid)
+            || world.thread(tid).since_call.stalled_at.replace(address) == Some(address)
+        {
+            return None;
+        }
+        let site = Site::Instruction { address: world.process_of(tid).layout.without_gap(address), code };
+        let length_ns = world.thread(tid).random.beside(0).random_range(STALL_NS) as u32;
+        Some(self.begin(world, tid, Stall { site, passes: 0, length_ns }))
+    }
+
+    fn can_afford_stall(&self, world: &World, tid: Tid) -> bool {
+        let burst_ns = if world.is_slow_from_the_start { SHORT_PROGRAM_BURST_NS } else { BURST_NS };
+        let earned_at_ns = self.earned_at_ns.get(&world.threads[&tid].machine).unwrap_or(&0);
+        earned_at_ns - world.now_ns < TIME_PER_STALL * (burst_ns - STALL_NS.end())
     }
 
     /// Returns the patience of the survey with which a new thread begins, if it does.
     pub fn first_survey(&self, world: &World, tid: Tid) -> Option<u32> {
-        (world.is_slow_from_the_start && world.threads[&tid].process != tid && self.may_break(world, tid))
+        (world.is_slow_from_the_start && world.threads[&tid].process != tid && self.may_survey(world, tid))
             .then_some(FIRST_PATIENCE)
     }
 
@@ -295,7 +334,7 @@ impl SlowPoints {
         if let Some(Stall { site: Site::Instruction { address, code }, .. }) = self.due(world, tid) {
             return [0, 0, 0, find_code(tid, layout.with_gap(address), code)];
         }
-        if !self.may_break(world, tid) {
+        if !self.may_survey(world, tid) {
             return [0; 4];
         }
         let program = self.programs.of(world, tid);
@@ -309,6 +348,15 @@ impl SlowPoints {
         if !world.is_on_node(tid) {
             return Visit::default();
         }
+        if registers.orig_rax == libc::SYS_exit_group as u64 {
+            return Visit { stall_ns: self.at_exit(world, tid, registers.rdi as u8), survey: None };
+        }
+        if !world.is_slow_from_the_start && self.may_break(world, tid) {
+            self.find_places(world, tid);
+            if let Some(points) = world.process_of(tid).places.race_points() {
+                points.borrow_mut().renew(tid, world.now_ns);
+            }
+        }
         let place = Place::Call {
             number: registers.orig_rax,
             address: world.process_of(tid).layout.without_gap(registers.rip),
@@ -318,10 +366,20 @@ impl SlowPoints {
         if let Some(stall_ns) = visit.stall_ns {
             self.spend(world, tid, stall_ns);
         }
-        if !self.may_break(world, tid) || registers.orig_rax == libc::SYS_clone as u64 {
+        if !self.may_survey(world, tid) || registers.orig_rax == libc::SYS_clone as u64 {
             visit.survey = None;
         }
         visit
+    }
+
+    /// Returns how long the other threads of a lone command may still run. A failure does not wait, or one of them might exit with 0 first.
+    fn at_exit(&mut self, world: &mut World, tid: Tid, code: u8) -> Option<i64> {
+        if code != 0 || !world.is_slow_from_the_start {
+            return None;
+        }
+        // The stalls of a script that runs many programs must not add up to a timeout.
+        self.exits += 1;
+        Some(world.thread(tid).random.beside(0).random_range(0..MAX_EXIT_STALL_NS) / self.exits)
     }
 
     /// Returns how long a thread stalls before it writes a line of a log, if it does.
@@ -370,16 +428,15 @@ impl SlowPoints {
 
     fn visit(&mut self, world: &mut World, tid: Tid, place: Place) -> Visit {
         let now_ns = world.now_ns;
-        let may_break = self.may_break(world, tid);
+        let may_survey = self.may_survey(world, tid);
         let program = self.programs.of(world, tid);
         let has_steps = program.steps_left > 0;
         let visits = program.visits_of(place);
         let absence_ns = now_ns - std::mem::replace(&mut visits.last_ns, now_ns);
-        visits.count += u32::from(may_break);
+        visits.count += u32::from(may_survey);
         let is_surveyed = has_steps && (visits.count <= SURVEYED_VISITS || visits.count.is_power_of_two());
         let survey = is_surveyed.then_some(if visits.count == 1 { FIRST_PATIENCE } else { LATER_PATIENCE });
 
-        let burst_ns = if world.is_slow_from_the_start { SHORT_PROGRAM_BURST_NS } else { BURST_NS };
         let thread = world.thread(tid);
         let (is_slow, occasion) = match place {
             Place::Call { .. } => (visits.is_slow && self.has_slow_calls, 0),
@@ -387,10 +444,10 @@ impl SlowPoints {
             Place::Breakpoint { hits_since_call, .. } => (true, hits_since_call.into()),
         };
         let mut random = thread.random.beside(occasion);
-        let earned_at_ns = self.earned_at_ns.entry(thread.machine).or_default();
+
         let stalls = is_slow
             && random.random_range(0..PLACE_INTERVAL_NS) < absence_ns.min(PLACE_INTERVAL_NS / 2)
-            && *earned_at_ns - now_ns < TIME_PER_STALL * (burst_ns - STALL_NS.end());
+            && self.can_afford_stall(world, tid);
         Visit { stall_ns: stalls.then(|| random.random_range(STALL_NS)), survey }
     }
 

@@ -386,12 +386,12 @@ pub fn spawn_traced(command: &mut Command, filter: Vec<libc::sock_filter>) -> io
                 libc::syscall(libc::SYS_rt_sigaction, signal, &raw const zeros, 0, 8);
             }
             checked(libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &raw const zeros, 0, 8))?;
-            checked(libc::syscall(libc::SYS_close_range, 3, c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC))?;
+
             checked(libc::setpgid(0, 0).into())?;
             checked(libc::syscall(libc::SYS_personality, libc::ADDR_NO_RANDOMIZE))?;
             checked(libc::syscall(libc::SYS_ptrace, libc::PTRACE_TRACEME, 0, 0, 0))?;
             checked(libc::syscall(libc::SYS_prctl, libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV, 0, 0, 0))?;
-            checked(libc::syscall(libc::SYS_prctl, libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))?;
+
             let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
             checked(libc::syscall(
                 libc::SYS_seccomp,
@@ -402,9 +402,22 @@ pub fn spawn_traced(command: &mut Command, filter: Vec<libc::sock_filter>) -> io
         }
         Ok(())
     };
+    confine(command);
     // SAFETY: the closure makes only async-signal-safe system calls, and does not allocate.
     unsafe { command.pre_exec(prepare) };
     Ok(command.spawn()?.id().cast_signed())
+}
+
+/// Keeps a command from inheriting descriptors and from gaining privileges.
+pub fn confine(command: &mut Command) -> &mut Command {
+    // SAFETY: the closure makes only async-signal-safe system calls without pointers, and does not allocate.
+    unsafe {
+        command.pre_exec(|| {
+            checked(libc::syscall(libc::SYS_close_range, 3, c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC))?;
+            checked(libc::syscall(libc::SYS_prctl, libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))?;
+            Ok(())
+        })
+    }
 }
 
 /// The three words from which the vDSO computes the time, shared with all tracees, and three for [devices](crate::device::Clock).

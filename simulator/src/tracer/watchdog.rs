@@ -7,7 +7,7 @@
 //!
 //! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is *metered* from then on: it is interrupted
 //! wherever it is, and rests in proportion to the CPU time that it has used. That may not replay, and is
-//! reported as [missing](crate::Summary::missing).
+//! reported as [missing](crate::Summary::missing). A lone command is metered much sooner, to find its [busy loops](super::busy_loops).
 //!
 //! Many programs have a thread that loops while they shut down, which nobody notices because another thread soon exits. Such a process is
 //! stopped as a whole until it is killed, so that it does not matter where the thread was.
@@ -15,13 +15,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rand::Rng as _;
 use rustix::time::{ClockId, clock_gettime};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::busy_loops::{MIN_CPU_TIME, ROUNDS_PER_REST};
 use super::clock::{MICROSECOND, MILLISECOND, SECOND};
 use super::instruction::{Instruction, Stepped, step};
 use super::sys::{self, Event, Plain, Registers, Tid, Until};
-use super::world::{FileId, Process, Stat, World};
+use super::world::{FileId, Process, Stat, State, Thread, World};
 use crate::Error;
 use crate::error::Doing;
 
@@ -118,7 +120,8 @@ impl Watchdog {
         if world.thread(tid).watch.is_metered {
             return await_metered(world, tid);
         }
-        let mut is_ticking_fast = world.thread(tid).watch.is_suspect;
+        let mut is_ticking_fast =
+            world.thread(tid).watch.is_suspect || self.has_metered && may_be_told_to_stop(world, tid);
         let mut patience = if is_ticking_fast { FAST_TICK } else { PATIENCE };
         if is_ticking_fast {
             sys::start_ticks(FAST_TICK).doing(WATCHING)?;
@@ -162,7 +165,8 @@ impl Watchdog {
         let loops_at_its_end = world.is_on_node(tid)
             && world.process_of(tid).is_asked_to_end
             && computed > world.spin_limit / LATER_LIMIT_DIVISOR;
-        if computed < *patience && !has_overrun && !loops_at_its_end {
+        let is_busy = computed >= MIN_CPU_TIME / divisor && may_be_told_to_stop(world, tid);
+        if computed < *patience && !has_overrun && !is_busy && !loops_at_its_end {
             return Ok(None);
         }
         *patience = (*patience * 4).max(computed * 2);
@@ -178,7 +182,10 @@ impl Watchdog {
             world.missing.insert("long computations after SIGTERM: the process was stopped".to_owned());
             return Ok(Some(Stop::Rest(MILLISECOND)));
         }
-        if has_overrun {
+        if is_busy && let Some(event) = note_busy_loop(world, tid)? {
+            return Ok(Some(Stop::Event(event)));
+        }
+        if has_overrun || is_busy {
             self.has_metered = true;
             world.thread(tid).watch.is_metered = true;
             world
@@ -211,6 +218,60 @@ impl Watchdog {
     }
 }
 
+/// Returns whether the run looks for busy loops, and another thread of the process would run if this one rested.
+fn may_be_told_to_stop(world: &World, tid: Tid) -> bool {
+    let will_run = |thread: &Thread| match &thread.state {
+        State::Runnable | State::Held(_) => true,
+        State::Blocked(wait) => wait.deadline.is_some(),
+        State::Vforked(_) | State::Exited => false,
+    };
+    world.busy_loops.is_searching()
+        && world.is_slow_from_the_start
+        && world.is_on_node(tid)
+        && world
+            .threads_of(world.threads[&tid].process)
+            .iter()
+            .any(|other| *other != tid && will_run(&world.threads[other]))
+}
+
+/// Steps a stopped thread, and notes the instructions that it repeats. Returns its next event, if it reaches that.
+fn note_busy_loop(world: &mut World, tid: Tid) -> Result<Option<Event>, Error> {
+    let Process { layout, account, .. } = *world.process_of(tid);
+    let mut walk = Walk { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
+    let mut counts: BTreeMap<u64, u32> = BTreeMap::new();
+    for _ in 0..LONGEST_CYCLE {
+        *counts.entry(layout.without_gap(walk.registers.rip)).or_default() += 1;
+        if walk.step(world)?.is_none() {
+            break;
+        }
+    }
+    if counts.values().any(|&count| count > 1) {
+        counts.retain(|_, count| *count > 1);
+    }
+    world.busy_loops.note_loop(&world.costs[account].0, &Vec::from_iter(counts.into_keys()));
+    Ok(walk.event)
+}
+
+/// Counts a round of a thread that has hit the breakpoint of a busy loop. Returns `None` if it can go on.
+pub fn at_busy_loop(world: &mut World, tid: Tid, registers: Registers) -> Result<Option<Stop>, Error> {
+    let thread = world.thread(tid);
+    thread.since_call.rounds += 1;
+    if !thread.since_call.rounds.is_multiple_of(ROUNDS_PER_REST) {
+        return Ok(None);
+    }
+    // At a fixed place, it might always rest with a lock that the others need.
+    let (steps, breakpoints) =
+        (thread.random.beside(0).random_range(0..LONGEST_TIGHT_CYCLE), thread.breakpoints);
+    let mut walk = Walk { tid, registers, event: None };
+    for _ in 0..steps {
+        if walk.step(world)?.is_none() || breakpoints.contains(&walk.registers.rip) {
+            break;
+        }
+    }
+    let account = world.process_of(tid).account;
+    Ok(Some(walk.event.map_or_else(|| Stop::Rest(world.busy_loops.rest(account, world.now_ns)), Stop::Event)))
+}
+
 fn resume(tid: Tid) -> Result<(), Error> {
     sys::resume(tid, Until::Event, 0).doing(WATCHING)
 }
@@ -241,7 +302,11 @@ fn await_metered(world: &mut World, tid: Tid) -> Result<Stop, Error> {
             Some(event) => break Stop::Event(event),
             None if cpu_time() < began + METERED_TICK / 2 => {}
             None => {
-                let rest = cpu_time().saturating_sub(began) * METERED_SLOWNESS;
+                let mut rest = cpu_time().saturating_sub(began);
+                let account = world.process_of(tid).account;
+                if !world.busy_loops.measure(&world.costs[account].0, rest) {
+                    rest *= METERED_SLOWNESS;
+                }
                 break interrupt(world, tid)?.map_or(Stop::Rest(rest.as_nanos() as i64), Stop::Event);
             }
         }

@@ -22,13 +22,13 @@ const HEADINGS: &[(&str, &str)] = &[
 ];
 
 /// Options that do not apply to the simulator.
-const REAL_NODES_ONLY: &str = "testbed hosts attach fail-fast repeat";
+const REAL_NODES_ONLY: &str = "testbed hosts attach repeat";
 
 /// Lays out the options of `test`, `sim` and `shrink`.
 pub fn apply(command: Command) -> Command {
     command
         .mut_subcommand("test", |test| {
-            let common = "system nodes workload nemesis time-limit seed option fail-fast test-count out";
+            let common = "system nodes workload nemesis time-limit seed option test-count keep-going out";
             with_catalog(with_options(test, common, ""))
         })
         .mut_subcommand("sim", |sim| {
@@ -97,7 +97,7 @@ fn with_catalog(command: Command) -> Command {
     command.after_long_help(format!(
         "Fault kinds (docs/faults.md). Each can have a target, e.g. kill:leader or pause:\"one of followers\":\n{kinds}\
          Prefixes: brief-KIND lasts 20 ms. exposed-KIND hits a minority, which then restarts twice and gets to lead.\n\
-         final-KIND comes once, at the end of the run.\n\n\
+         final-KIND comes at the end of an episode: damage, more writes, a restart, and reads.\n\n\
          Workloads (docs/workloads.md):\n{workloads}\n{examples}"
     ))
 }

@@ -48,9 +48,11 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
             bar.set_message(sanitized(line));
             bar.tick();
         }
-        Message::Began(..) | Message::Note(_) | Message::Warning(_) | Message::Step(..) => {
-            bar.suspend(|| tell(message))
-        }
+        Message::Began(..)
+        | Message::Note(_)
+        | Message::Failure(_)
+        | Message::Warning(_)
+        | Message::Step(..) => bar.suspend(|| tell(message)),
     });
     bar.finish_and_clear();
     result
@@ -138,7 +140,7 @@ impl Counts {
 pub fn tell(message: Message) {
     match message {
         Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
-        Message::Progress(line) | Message::Note(line) => eprintln!("{line}"),
+        Message::Progress(line) | Message::Note(line) | Message::Failure(line) => eprintln!("{line}"),
         Message::Warning(warning) => warning!("{warning}"),
         Message::Step(what, Finding::Works(text)) => println!("ok       {what}: {text}"),
         Message::Step(what, Finding::Limited(text)) => println!("limited  {what}: {text}"),

@@ -7,7 +7,7 @@ use labrys_campaign::runs::{self, RecordedRun};
 use labrys_campaign::{CampaignFile, RunResult};
 use labrys_checker::failure::Failure;
 use labrys_checker::verdict::{Anomaly, Validity};
-use labrys_harness::config::{Sweep, TestConfig, TestOptions, TestbedKind};
+use labrys_harness::config::{Sweep, TestConfig, TestOptions};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::swarm;
@@ -74,14 +74,23 @@ pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &Sys
         && config.sweep == Sweep::OFF
     {
         eprintln!("randomized from seed {}: {drawn}", config.seed);
+        let TestConfig { link_latency, sync_latency, .. } = config;
+        if !link_latency.is_zero() || !sync_latency.is_zero() {
+            eprintln!(
+                "a slow seed: messages between nodes take {} ms longer, and syncs {} ms",
+                link_latency.as_millis(),
+                sync_latency.as_millis()
+            );
+        }
     }
 }
 
 /// Prints the fault families that randomized runs leave out because this machine lacks their prerequisites.
 pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: &System) {
     let are_randomized = |given: TestOptions| given.nemesis.is_none() && given.faults.is_none();
-    if config.testbed == TestbedKind::Netns && given_to_swarm(options, system).is_some_and(are_randomized) {
-        for family in missing_families(system, TestbedKind::Netns) {
+    if config.capabilities().is_local && given_to_swarm(options, system).is_some_and(are_randomized) {
+        let missing = missing_families(system, config.testbed);
+        for family in missing.into_iter().filter(|family| family.can_be_simulated()) {
             eprintln!("{family} faults are not available on this machine: see `labrys doctor`");
         }
     }

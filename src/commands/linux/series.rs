@@ -144,6 +144,11 @@ pub fn run(
     json: bool,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
+    let request = &mut request.clone();
+    // A frequent problem would otherwise end each run before a rare one shows.
+    if arguments.keep_going {
+        request.options.fail_fast.get_or_insert(false);
+    }
     let options = &request.options;
     if request.is_sweep() && arguments.repeat.is_some() {
         return Err(Failure::usage(anyhow!("--repeat: a sweep is the same each time. Remove the option")));

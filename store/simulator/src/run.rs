@@ -372,7 +372,7 @@ fn record_end(world: &mut World, ended: &Ended) {
         Ended::Unavailable { what } => Some(Observation::finding("available", Validity::Invalid, what)),
         Ended::Interrupted(interrupted) => {
             let reason = format!("{interrupted} after {:.1} simulated s", world.time_ns() as f64 / 1e9);
-            Some(Observation::StoppedEarly { what: reason, event: None })
+            Some(Observation::StoppedEarly { what: reason })
         }
         Ended::Violated => None,
     });

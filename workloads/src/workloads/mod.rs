@@ -12,6 +12,7 @@ pub mod lock;
 mod old_keys;
 mod outages;
 pub mod register;
+mod restarts;
 pub mod sessions;
 pub mod transactions;
 pub mod watch;

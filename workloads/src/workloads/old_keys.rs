@@ -62,7 +62,7 @@ impl OldKeys {
     }
 }
 
-fn keys_of(event: &Event) -> Vec<Value> {
+pub(super) fn keys_of(event: &Event) -> Vec<Value> {
     match &event.key {
         Some(key) => vec![key.clone()],
         None => steps_in(&event.value).into_iter().flatten().map(|step| step.key).collect(),

@@ -177,8 +177,7 @@ fn contains(path: &Path, pattern: &Regex) -> Result<bool> {
     Ok(false)
 }
 
-/// Returns the CPU time of all descendants that have been waited for. That includes the simulated
-/// processes, except those that are still alive when their simulation ends.
+/// Returns the CPU time of all descendants that have been waited for. The supervisor waits for every simulated process.
 fn cpu_seconds() -> Result<f64> {
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     Ok((usage.user_time() + usage.system_time()).num_milliseconds() as f64 / 1000.0)
@@ -197,7 +196,11 @@ mod tests {
         let programs: BTreeSet<_> = bugs.values().map(|bug| bug.program.split(' ').next()).collect();
         assert!(bugs.len() >= 15 && programs.len() >= 8);
         for (index, (name, bug)) in bugs.iter().enumerate() {
-            assert_eq!(bug.set_aside, index % 3 == 2, "{name}");
+            assert_eq!(
+                bug.set_aside,
+                index % 3 == 2 && name != "zookeeper-no-start-with-empty-log",
+                "{name}"
+            );
             assert_ne!(bug.test, bug.control, "{name}");
             for flag in bug.test.split_whitespace().step_by(2) {
                 assert!(["--system", "--workload", "--option", "--nodes"].contains(&flag), "{name}: {flag}");

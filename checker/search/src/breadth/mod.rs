@@ -212,16 +212,6 @@ impl<'p, const W: usize> Breadth<'p, W> {
         self.checkpoint.is_none()
     }
 
-    /// Returns whether any configuration survives to the goal. If not, `level` is the completion that none survives.
-    pub fn advance_to_goal(&mut self, account: &mut Account<'_>) -> Result<bool, Exhausted> {
-        while self.level < self.goal {
-            if !self.advance(account)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// Creates a search of unlimited width up to level `goal`, to continue from states that are interned in `compiled`.
     pub fn resumed(
         model: &'p dyn Machine,

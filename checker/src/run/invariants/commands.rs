@@ -86,7 +86,11 @@ impl Outcomes {
                         excuse(&name, failure).add_to(&mut outcomes.excused)
                     }
                     CommandProblem::Failed(failure) => {
-                        let (anomaly, identity) = identify(&name, &failure, follows_fault);
+                        let (anomaly, mut identity) = identify(&name, &failure, follows_fault);
+                        // A test that is known to fail during a fault must still work again.
+                        if phase == CommandPhase::Final && anomaly == Anomaly::FailedTest {
+                            identity += "/after-recovery";
+                        }
                         let sentence = describe(&name, &failure, phase, follows_fault);
                         let mut what = format!("{}. See {log_file}", sentence.trim_end_matches('.'));
                         if phase == CommandPhase::Main && follows_fault && failure.may_be_transient() {

@@ -36,6 +36,14 @@ pub(crate) struct Replay<'a> {
 impl Replay<'_> {
     /// Returns the result to report: that of a variation which fails, or else that of the replay, which then says whether `failure` is fixed.
     pub fn verify(&self, failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
+        let mut result = self.decide(failure.clone(), result)?;
+        if result.is(Validity::Invalid) && !result.violates.iter().any(|other| failure.is_alike(&other.id)) {
+            result.add_undecided(FIXED, "another failure has ended the test of the fix");
+        }
+        Ok(result)
+    }
+
+    fn decide(&self, failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
         if !result.is(Validity::Unknown) {
             return Ok(result);
         }

@@ -1,6 +1,6 @@
 //! One campaign of a gate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -16,11 +16,12 @@ use labrys_seed::Seed;
 
 use super::findings::{Findings, signature};
 use super::results::Reproduction;
-use super::{GateFile, QueuedRun, QueuedSweep};
+use super::{GateFile, QueuedRun, RUNS_PER_GATE};
 use crate::files::write_file;
+use crate::real_nodes::on_real_nodes;
 use crate::runner::jobs_for;
 use crate::series::MAX_CONSECUTIVE_ERRORS;
-use crate::{RunRequest, RunResult, Runner, Seeds, Series, Shard, configure};
+use crate::{RunRequest, RunResult, Runner, Seeds, Series, Shard, configure, in_parallel};
 
 /// A campaign and its progress.
 pub struct Campaign {
@@ -30,10 +31,13 @@ pub struct Campaign {
     options: TestOptions,
     /// The seeds that have not run yet.
     seeds: Seeds,
+    /// Further ones, which wait to have the machine to themselves.
+    for_real_nodes: VecDeque<u64>,
     /// The seed of the first run, if that is a sweep. The others have random faults.
     pub sweep_seed: Option<u64>,
     jobs: Option<u64>,
     repetitions: u64,
+    real_every: u64,
     directory: PathBuf,
     consecutive_errors: u64,
 }
@@ -65,6 +69,8 @@ impl Campaign {
             seeds,
             jobs,
             repetitions: gate.repetitions,
+            for_real_nodes: VecDeque::new(),
+            real_every: gate.real_every,
             directory,
             consecutive_errors: 0,
         })
@@ -75,12 +81,20 @@ impl Campaign {
         if follows_sweep { self.options.clone().after_sweep() } else { self.options.clone() }
     }
 
+    /// Returns whether the run with this seed belongs to the share of real nodes.
+    fn is_for_real_nodes(&self, seed: u64) -> bool {
+        let after_first = (seed % RUNS_PER_GATE).checked_sub(1);
+        self.options.capabilities().replays
+            && self.sweep_seed != Some(seed)
+            && after_first.and_then(|number| number.checked_rem(self.real_every)) == Some(0)
+    }
+
     pub fn has_more_runs(&self) -> bool {
-        self.seeds.remaining() > 0 && self.consecutive_errors < MAX_CONSECUTIVE_ERRORS
+        self.remaining_runs() > 0 && self.consecutive_errors < MAX_CONSECUTIVE_ERRORS
     }
 
     pub fn remaining_runs(&self) -> u64 {
-        self.seeds.remaining()
+        self.seeds.remaining() + self.for_real_nodes.len() as u64
     }
 
     /// Writes `runs.json`, from which the index learns about the runs that have no run directory.
@@ -92,14 +106,11 @@ impl Campaign {
     /// Executes the next batch of runs: as many as may run concurrently.
     pub fn run_batch(&mut self, runner: &Runner) -> Vec<RunResult> {
         let started = Instant::now();
-        let Some(seed) = self.seeds.clone().next() else { return Vec::new() };
-        // A sweep uses all jobs by itself.
-        let count = if self.sweep_seed == Some(seed) {
-            1
+        let runs = if let Some(seed) = self.for_real_nodes.pop_front() {
+            run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, &with_real_nodes(runner))
         } else {
-            jobs_for(&self.options, self.jobs, self.seeds.remaining())
+            self.run_next_seeds(runner)
         };
-        let runs = run_and_prune(&self.options_of(seed), self.seeds.take_next(count), self.jobs, runner);
         for run in &runs {
             self.consecutive_errors = if run.error.is_some() { self.consecutive_errors + 1 } else { 0 };
         }
@@ -113,6 +124,22 @@ impl Campaign {
         runs
     }
 
+    /// Runs as many seeds as there are jobs. Those for real nodes are put off, since they must not be starved of CPU time.
+    fn run_next_seeds(&mut self, runner: &Runner) -> Vec<RunResult> {
+        let Some(first) = self.seeds.clone().next() else { return Vec::new() };
+        // A sweep uses all jobs by itself.
+        let jobs = if self.sweep_seed == Some(first) {
+            1
+        } else {
+            jobs_for(&self.options, self.jobs, self.seeds.remaining())
+        };
+        let (real, simulated): (Vec<u64>, Vec<u64>) =
+            self.seeds.take_next(jobs).partition(|&seed| self.is_for_real_nodes(seed));
+        self.for_real_nodes.extend(real);
+        let run = |seed| run_and_prune(&self.options_of(seed), Seeds::repeated(seed, 1), None, runner);
+        in_parallel(simulated.into_iter(), jobs, run).concat()
+    }
+
     /// Returns all remaining runs as messages for workers. The number of seeds must be limited.
     pub fn queued_runs(&self, known: &Findings, shard: Shard) -> Vec<QueuedRun> {
         let request =
@@ -121,10 +148,9 @@ impl Campaign {
             campaign: self.name.clone(),
             seed,
             request: request(seed),
-            sweep: (self.sweep_seed == Some(seed)).then(|| QueuedSweep {
-                known: known.clone(),
-                shard: format!("{}/{}", shard.number, shard.count),
-            }),
+            known: known.clone(),
+            sweep_shard: (self.sweep_seed == Some(seed)).then(|| format!("{}/{}", shard.number, shard.count)),
+            is_for_real_nodes: self.is_for_real_nodes(seed),
         };
         self.seeds.clone().map(run).collect()
     }
@@ -146,9 +172,17 @@ impl Campaign {
             || new.iter().all(|failure| shown_by(run, failure).is_some())
         {
             Vec::new()
+        } else if run.is_on_real_nodes {
+            run_and_prune(
+                &options,
+                Seeds::repeated(run.seed, self.repetitions),
+                Some(1),
+                &with_real_nodes(runner),
+            )
         } else if self.options.capabilities().replays {
             // A simulated run is deterministic, so one repetition is enough.
-            vec![runner.run_quietly(&RunRequest::new(options.clone()).with_seed(run.seed))]
+            let request = RunRequest::new(options.clone()).with_seed(run.seed);
+            vec![runner.run_quietly(&RunRequest { is_repetition: true, ..request })]
         } else {
             run_and_prune(&self.options, Seeds::repeated(run.seed, self.repetitions), self.jobs, runner)
         };
@@ -156,7 +190,11 @@ impl Campaign {
             run.run_directory = repeated.iter().find_map(|repetition| repetition.run_directory.clone());
         }
         // The file includes the randomized options, so that it describes the same run even if a later release randomizes differently.
-        let (config, _) = configure(&TestOptions { out: None, ..options }, Seed(run.seed))?;
+        let options = TestOptions { out: None, seed: Some(Seed(run.seed)), ..options };
+        let config = match on_real_nodes(&options) {
+            Some(real) if run.is_on_real_nodes => real,
+            Some(_) | None => configure(&options, Seed(run.seed))?.0,
+        };
         let mut reproductions = BTreeMap::new();
         for violation in new {
             let file = self.directory.join(file_name(violation));
@@ -179,6 +217,12 @@ impl Campaign {
         }
         Ok(reproductions)
     }
+}
+
+fn with_real_nodes(runner: &Runner) -> Runner {
+    let mut runner = runner.clone();
+    runner.prefers_real_nodes = true;
+    runner
 }
 
 /// Runs `seeds` and deletes the directories of valid runs, which would otherwise fill the disk.

@@ -18,6 +18,9 @@ use crate::configure;
 
 const DEFAULT_REPETITIONS: u64 = 3;
 
+/// The simulator finds more, and its failures replay. A few runs are enough to show what it gets wrong every time.
+const DEFAULT_REAL_EVERY: u64 = 5;
+
 /// A validated gate file.
 pub struct GateFile {
     /// Time for all campaigns together.
@@ -26,6 +29,8 @@ pub struct GateFile {
     pub test_count: Option<u64>,
     /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces.
     pub(super) repetitions: u64,
+    /// One run in so many of a simulated campaign is on real nodes; 0 for none.
+    pub(super) real_every: u64,
     pub(super) findings: Findings,
     /// The campaigns by name. Their seeds are ignored, except in those that record a failure.
     pub(super) campaigns: BTreeMap<String, TestOptions>,
@@ -43,6 +48,8 @@ pub struct RawGateFile {
     test_count: Option<u64>,
     /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces. Default: 3.
     repetitions: Option<u64>,
+    /// One run in so many of a simulated campaign is on real nodes, from the second on; 0 for none. Default: 5.
+    real_every: Option<u64>,
     /// The file of known findings, relative to this one. Default: `findings.toml`, if it exists.
     findings: Option<PathBuf>,
     /// The campaigns, by name.
@@ -92,6 +99,7 @@ impl GateFile {
             budget: raw.budget,
             test_count: raw.test_count,
             repetitions: raw.repetitions.unwrap_or(DEFAULT_REPETITIONS),
+            real_every: raw.real_every.unwrap_or(DEFAULT_REAL_EVERY),
             findings: findings::read(&directory.join(findings), raw.findings.is_some())?,
             campaigns,
         })

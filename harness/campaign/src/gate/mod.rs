@@ -34,6 +34,7 @@ use crate::{Ledger, RunRequest, RunResult, Runner, Seeds, Shard, Subject};
 
 /// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
+const RUNS_PER_GATE: u64 = 1_000_000;
 
 /// The settings of a gate that are not in its file.
 pub struct Settings {
@@ -57,15 +58,11 @@ pub(crate) struct QueuedRun {
     /// A [`RunRequest`]. It is parsed later, so that a worker can answer one that it does not understand.
     request: serde_json::Value,
     #[serde(default)]
-    sweep: Option<QueuedSweep>,
-}
-
-/// What a worker must know of the gate to perform a sweep.
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-struct QueuedSweep {
     known: Findings,
-    /// As for `--shard`.
-    shard: String,
+    /// If it is a sweep: its part of the points, as for `--shard`.
+    sweep_shard: Option<String>,
+    #[serde(default)]
+    is_for_real_nodes: bool,
 }
 
 /// Results by campaign and seed.
@@ -95,8 +92,9 @@ impl Gate {
     /// A [`ConfigError`](labrys_harness::config::ConfigError) if the shard is empty; otherwise I/O errors.
     pub fn new(file: GateFile, settings: &Settings, mut runner: Runner) -> anyhow::Result<Gate> {
         let day = Day::of(SystemTime::now());
-        let seeds_of =
-            |seed: u64| Seeds::consecutive(seed.saturating_mul(1_000_000), file.test_count, settings.shard);
+        let seeds_of = |seed: u64| {
+            Seeds::consecutive(seed.saturating_mul(RUNS_PER_GATE), file.test_count, settings.shard)
+        };
         let subject = Subject {
             out: &settings.out,
             name: "gate",
@@ -193,7 +191,7 @@ impl Gate {
             log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
         }
         // The random runs that were quicker do not stand for it.
-        for QueuedRun { campaign, seed, .. } in runs.iter().filter(|run| run.sweep.is_some()) {
+        for QueuedRun { campaign, seed, .. } in runs.iter().filter(|run| run.sweep_shard.is_some()) {
             let reason = "no worker has finished the sweep. Raise the budget".to_owned();
             results.entry((campaign.clone(), *seed)).or_insert(RunResult {
                 seed: *seed,
@@ -263,11 +261,9 @@ impl Gate {
 
     /// Returns a runner whose sweep ends at a new failure of this campaign, and shares the rest of the budget with the later sweeps.
     fn runner_of(&self, index: usize) -> Runner {
-        let (name, known) = (self.campaigns[index].name.clone(), self.known());
         let share = self.ledger.budget_left().map(|left| left.div_f64((self.campaigns.len() - index) as f64));
-        let mut runner = self.runner.clone();
+        let mut runner = knowing(&self.runner, &self.campaigns[index].name, self.known());
         runner.sweep.deadline = share.and_then(|share| Instant::now().checked_add(share));
-        runner.sweep.goes_on_after = Arc::new(move |failure| covering(&known, &name, failure).is_some());
         runner
     }
 
@@ -313,8 +309,20 @@ impl Gate {
     }
 
     fn log_run(&self, index: usize, run: &RunResult) {
-        (self.runner.log)(&format!("{} seed {}: {run}", self.campaigns[index].name, run.seed));
+        let place = if run.is_on_real_nodes { ", on real nodes" } else { "" };
+        (self.runner.log)(&format!("{} seed {}{place}: {run}", self.campaigns[index].name, run.seed));
     }
+}
+
+/// Returns a runner whose runs and sweeps go on after the `known` failures of a campaign.
+fn knowing(runner: &Runner, campaign: &str, known: Findings) -> Runner {
+    let (mut runner, campaign) = (runner.clone(), campaign.to_owned());
+    runner.known = known
+        .keys()
+        .filter_map(|key| Some(key.strip_prefix(&campaign)?.strip_prefix('/')?.to_owned()))
+        .collect();
+    runner.sweep.goes_on_after = Arc::new(move |failure| covering(&known, &campaign, failure).is_some());
+    runner
 }
 
 /// Executes queued runs one at a time, with run directories in `out`. Returns only on an error.
@@ -331,11 +339,10 @@ fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Resul
     let RunRequest { options, .. } =
         serde_json::from_value(run.request.clone()).context("reading the queued run")?;
     let options = TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
-    let mut runner = runner.clone();
-    if let Some(QueuedSweep { known, shard }) = run.sweep.clone() {
-        let campaign = run.campaign.clone();
+    let mut runner = knowing(runner, &run.campaign, run.known.clone());
+    runner.prefers_real_nodes = run.is_for_real_nodes;
+    if let Some(shard) = &run.sweep_shard {
         runner.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;
-        runner.sweep.goes_on_after = Arc::new(move |failure| covering(&known, &campaign, failure).is_some());
     }
     run_and_prune(&options, Seeds::repeated(run.seed, 1), None, &runner)
         .pop()

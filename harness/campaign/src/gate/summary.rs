@@ -43,6 +43,10 @@ pub struct Summary<'a> {
     undecided: BTreeMap<String, String>,
     /// How far the sweep of each campaign that has one has come, over all shards.
     sweeps: BTreeMap<&'a str, Swept>,
+    /// The number of runs that simulated campaigns have spent on real nodes.
+    runs_on_real_nodes: usize,
+    /// How many more were meant to be, but did not start there.
+    not_started_on_real_nodes: usize,
     missing_shards: Vec<u64>,
     first_error: Option<String>,
     #[serde(skip)]
@@ -189,6 +193,8 @@ impl<'a> Summary<'a> {
             not_seen,
             undecided,
             sweeps,
+            runs_on_real_nodes: count_runs(results, |run| run.is_on_real_nodes),
+            not_started_on_real_nodes: count_runs(results, |run| run.has_not_started_on_real_nodes),
             missing_shards,
             first_error,
             interrupted: results.interrupted,
@@ -214,6 +220,13 @@ impl<'a> Summary<'a> {
             let _ = writeln!(text, "missing shards: {}", comma_separated(&self.missing_shards));
         }
         let _ = writeln!(text, "{}\n\n{}", self.headline(), self.table());
+        if self.runs_on_real_nodes > 0 {
+            let _ = writeln!(text, "runs of simulated campaigns on real nodes: {}", self.runs_on_real_nodes);
+        }
+        if self.not_started_on_real_nodes > 0 {
+            let _ =
+                writeln!(text, "runs that started only in the simulator: {}", self.not_started_on_real_nodes);
+        }
         for (campaign, swept) in &self.sweeps {
             let _ = writeln!(text, "sweep of {campaign}: {swept}");
         }
@@ -243,8 +256,11 @@ impl<'a> Summary<'a> {
         let of_campaign = |(name, counts): (&&str, &Counts)| {
             let mut cases = vec![counts.case(self.first_error.as_deref(), self.interrupted)];
             if let Some(swept) = self.sweeps.get(name) {
-                let validity =
-                    if swept.left == 0 && swept.tried > 0 { Validity::Valid } else { Validity::Unknown };
+                let validity = if swept.left == 0 && (swept.tried > 0 || counts.valid == counts.runs) {
+                    Validity::Valid
+                } else {
+                    Validity::Unknown
+                };
                 cases.push(Case::new("the sweep", "", Some(validity), &swept.to_string(), ""));
             }
             let own = self.failures.iter().filter(|(_, kind)| kind.campaign == *name);
@@ -306,6 +322,10 @@ fn sweeps(results: &Results) -> BTreeMap<&str, Swept> {
         }
     }
     sums
+}
+
+fn count_runs(results: &Results, counts: fn(&crate::RunResult) -> bool) -> usize {
+    results.campaigns.values().flatten().filter(|run| counts(run)).count()
 }
 
 /// Returns the exit code. A new failure takes precedence over missing results, because the gate would fail whatever the missing results

@@ -30,6 +30,8 @@ pub enum Message {
     Began(u64, PathBuf),
     /// Something that has happened.
     Note(String),
+    /// News of a failure, which even a series prints at once.
+    Failure(String),
     /// A problem after which it goes on.
     Warning(String),
     /// The name and the result of a step of `labrys system check`.

@@ -1,7 +1,7 @@
 //! Runs the harness in this process, with its log and its progress.
 
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
 use labrys_harness::config::TestConfig;
@@ -12,16 +12,19 @@ use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{self, Ran, RunOutcome};
 use labrys_harness::under_test::System;
 use labrys_sanitize::secrets::MaskingWriter;
+use labrys_simulator::control::{self, Request};
 use labrys_testbed::namespaces::TestNamespaces;
 use tokio::sync::watch;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use super::child::{Message, tell, with_progress};
-use super::visibility;
+use super::referee::Referee;
+use super::{RunRequest, visibility};
 
 /// Like [`perform`], while the programs under test find none of our output among the user's files.
 pub(super) fn perform_out_of_sight(
+    request: &RunRequest,
     config: &TestConfig,
     system: &System,
     namespaces: &TestNamespaces,
@@ -43,8 +46,9 @@ pub(super) fn perform_out_of_sight(
     namespaces.bind(out, Path::new(MOVED_OUT))?;
     let moved = RunDirectory::open(&Path::new(MOVED_OUT).join(directory.path().strip_prefix(out)?))?;
     let config = TestConfig { out: MOVED_OUT.into(), ..config.clone() };
-    let ran = namespaces
-        .while_covering(&hidden, || perform(config, system.clone(), Some(namespaces.clone()), moved))?;
+    let ran = namespaces.while_covering(&hidden, || {
+        perform(request, config, system.clone(), Some(namespaces.clone()), moved)
+    })?;
 
     let restore_paths = |text: &mut String| *text = text.replace(MOVED_OUT, &out.to_string_lossy());
     match ran.map_err(Error::from) {
@@ -61,6 +65,7 @@ pub(super) fn perform_out_of_sight(
 
 /// Performs a run. A process can do that once.
 pub(super) fn perform(
+    request: &RunRequest,
     config: TestConfig,
     system: System,
     namespaces: Option<TestNamespaces>,
@@ -79,9 +84,11 @@ pub(super) fn perform(
     }
     let runtime = builder.enable_all().build()?;
     let (sender, progress) = watch::channel(Progress::default());
+    let referee = referee_of(request, &config, &directory);
     // From the main thread, every handoff to another task would be a system call, which makes the interpreter five times slower.
-    let run = runtime
-        .spawn(async move { runner::run(&config, &system, namespaces.as_ref(), &directory, sender).await });
+    let run = runtime.spawn(async move {
+        runner::run(&config, &system, namespaces.as_ref(), &directory, referee.as_ref(), sender).await
+    });
     let mut warned = 0;
     let mut report = || {
         let now = progress.borrow().clone();
@@ -98,6 +105,22 @@ pub(super) fn perform(
     // Do not wait for blocked tasks, such as a hung nemesis or an abandoned client.
     runtime.shutdown_background();
     ran?.inspect_err(|error| tracing::error!("{error:#}"))
+}
+
+fn referee_of(
+    request: &RunRequest,
+    config: &TestConfig,
+    directory: &RunDirectory,
+) -> Option<runner::Referee> {
+    // A simulated run always asks, so that `--fail-fast` changes nothing before the stop.
+    if config.capabilities().has_virtual_time {
+        return Some(Arc::new(|_| control::request(&Request::AskReferee).is_ok_and(|answer| answer != 0)));
+    }
+    if !config.fail_fast {
+        return None;
+    }
+    let referee = Referee::new(request, config, directory);
+    Some(Arc::new(move |is_cancelled| referee.should_stop(is_cancelled)))
 }
 
 /// Tells the user what a run has noted besides its verdict.

@@ -5,6 +5,7 @@
 
 pub(crate) mod child;
 mod harness;
+mod referee;
 mod request;
 pub(crate) mod simulated;
 mod visibility;
@@ -22,7 +23,7 @@ use labrys_testbed::namespaces::TestNamespaces;
 
 use self::child::tell;
 pub use self::child::{Listener, Message};
-pub use self::request::{Continuation, Experiment, Original, Purpose, RunRequest, configure};
+pub use self::request::{Continuation, Experiment, Original, Purpose, RunRequest, Until, configure};
 pub use self::simulated::{Recording, SUPERVISED, SUPERVISOR, serve_supervised, serve_supervisor};
 use crate::RunResult;
 use crate::runs::RecordedRun;
@@ -42,8 +43,12 @@ pub fn serve() -> Result<()> {
         let (config, system) = request.configure()?;
         let perform = |namespaces| perform(&request, &config, &system, namespaces);
         match config.testbed {
-            TestbedKind::Netns => child::in_namespaces(&system, |namespaces| perform(Some(namespaces))),
-            TestbedKind::Ssh | TestbedKind::Attached | TestbedKind::Sim => perform(None).map(Some),
+            TestbedKind::Netns if !request.is_sandboxed => {
+                child::in_namespaces(&system, |namespaces| perform(Some(namespaces)))
+            }
+            TestbedKind::Netns | TestbedKind::Ssh | TestbedKind::Attached | TestbedKind::Sim => {
+                perform(None).map(Some)
+            }
         }
     })
 }
@@ -63,11 +68,18 @@ fn perform(
     directory.write_config(config)?;
     let mut violation = None;
     let performed = if config.testbed == TestbedKind::Sim {
-        simulated::perform(request, config, system, &directory)
+        match simulated::perform(request, config, system, &directory) {
+            Ok(Some(passed)) => return directory.remove().map(|()| passed),
+            performed => performed.map(drop),
+        }
+    } else if request.is_sandboxed {
+        simulated::Execution::new(request, config, system, &directory, &tell)?.perform_on_real_nodes(&tell)
     } else {
         let ran = match &namespaces {
-            Some(namespaces) => harness::perform_out_of_sight(config, system, namespaces, &directory),
-            None => harness::perform(config.clone(), system.clone(), None, directory.clone()),
+            Some(namespaces) => {
+                harness::perform_out_of_sight(request, config, system, namespaces, &directory)
+            }
+            None => harness::perform(request, config.clone(), system.clone(), None, directory.clone()),
         };
         ran.map(|ran| {
             if let Ran::Checked(outcome) = ran {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use clap::{Args as _, FromArgMatches as _};
 use labrys_checker::failure::FailureId;
-use labrys_harness::config::{ConfigError, Sweep, TestConfig, TestOptions, invalid};
+use labrys_harness::config::{ConfigError, RecordedFailure, Sweep, TestConfig, TestOptions, invalid};
 use labrys_harness::under_test::System;
 use labrys_reports::Problem;
 use labrys_seed::Seed;
@@ -28,6 +28,37 @@ pub struct RunRequest {
     pub seen: Vec<Problem>,
     /// The files that the command writes outside `--out`, such as that of `--junit`. Simulated commands do not see them.
     pub results: Vec<PathBuf>,
+    /// The failures and the checkers that a gate excuses in this campaign.
+    pub known: BTreeSet<String>,
+    /// What stops the run, if it has `fail-fast`.
+    pub until: Until,
+    /// Whether real nodes get the sandbox of the simulator.
+    pub is_sandboxed: bool,
+    /// Whether it belongs to a series. A lone command that passes in the simulator then leaves no files.
+    pub is_one_of_many: bool,
+    /// Whether the user has already been told of its failure.
+    pub is_repetition: bool,
+}
+
+/// What stops a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Until {
+    /// Any violation that is not known.
+    #[default]
+    NewViolation,
+    /// This one, which has stopped an earlier run.
+    Violation(FailureId),
+    /// One that is like the failure of a campaign file.
+    Recurrence(RecordedFailure),
+    /// Only its time limit.
+    TimeLimit,
+}
+
+impl Until {
+    /// Returns what makes a run stop where an earlier one did.
+    pub(crate) fn as_before(stopped_by: Option<FailureId>) -> Until {
+        stopped_by.map_or(Until::TimeLimit, Until::Violation)
+    }
 }
 
 /// Why a run is made.
@@ -117,9 +148,15 @@ impl RunRequest {
             && configure(&self.options, Seed(0)).is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
     }
 
-    /// Returns the request for another run with the same paths and variables.
+    /// Returns the request for another run with the same paths and variables, which no other violation stops.
     pub(crate) fn related(&self, config: &TestConfig, purpose: Purpose) -> RunRequest {
-        RunRequest { purpose, recording: self.recording.clone(), ..RunRequest::new(config.to_options()) }
+        let until = Until::as_before(self.recording.as_ref().and_then(|it| it.stopped_by.clone()));
+        RunRequest {
+            purpose,
+            until,
+            recording: self.recording.clone(),
+            ..RunRequest::new(config.to_options())
+        }
     }
 
     /// Returns the configuration and the system of the run.
@@ -131,6 +168,11 @@ impl RunRequest {
     /// Returns the files of results of this command, and of the one that has made the recording.
     pub(super) fn all_results(&self) -> BTreeSet<PathBuf> {
         self.results.iter().chain(self.recording.iter().flat_map(|it| &it.results)).cloned().collect()
+    }
+
+    pub(super) fn is_known(&self, failure: &FailureId) -> bool {
+        self.known.contains(&failure.to_string())
+            || failure.consistency_checker().is_some_and(|it| self.known.contains(it))
     }
 
     pub(crate) fn is_new(&self, problem: &Problem) -> bool {

@@ -33,7 +33,7 @@ use super::cause;
 use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, reseeded, with_faults};
 use crate::files::write_file;
 use crate::result::{completed_ns, violations};
-use crate::run::{Continuation, Experiment, Purpose, RunRequest};
+use crate::run::{Continuation, Experiment, Purpose, RunRequest, Until};
 use crate::{Runner, in_parallel, job_count, runs};
 
 const REQUIRED_FAILURES: usize = 2;
@@ -458,8 +458,11 @@ impl<'a> Shrinker<'a> {
     /// Performs a run, and returns its directory.
     fn start(&self, config: &TestConfig, experiment: Option<&Experiment>) -> anyhow::Result<RunDirectory> {
         let config = TestConfig { out: self.out.path().to_owned(), ..config.clone() };
-        let request =
+        let mut request =
             self.request.related(&config, experiment.cloned().map_or(Purpose::Test, Purpose::Experiment));
+        if !config.capabilities().replays {
+            request.until = Until::as_before(self.preserved.clone());
+        }
         let result = self.runner.run_until(&request, self.started.checked_add(self.budget), &|message| {
             // The many experiments on one run would only repeat its warnings.
             if experiment.is_none() {

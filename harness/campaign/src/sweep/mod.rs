@@ -246,7 +246,7 @@ impl Sweeper<'_> {
                 )));
             }
             // The first run has had the same warnings.
-            Message::Note(_) | Message::Warning(_) | Message::Step(..) => {}
+            Message::Note(_) | Message::Failure(_) | Message::Warning(_) | Message::Step(..) => {}
         };
         in_parallel(batches.iter().enumerate(), batches.len() as u64, |(job, batch)| {
             (self.perform)(

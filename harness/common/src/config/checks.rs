@@ -116,6 +116,9 @@ impl TestConfig {
             "fault-free-every",
             || "must be at least 1ms".to_owned(),
         )?;
+        for (key, latency) in [("link-latency", self.link_latency), ("sync-latency", self.sync_latency)] {
+            check(latency <= Duration::from_secs(1), key, || "must be at most 1s".to_owned())?;
+        }
         if !self.nemesis_interval.is_zero() {
             check_interval("--nemesis-interval", self.nemesis_interval)?;
         }

@@ -23,7 +23,7 @@ use std::time::Duration;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_faults::plan::FaultList;
-use labrys_faults::types::DiskKind;
+use labrys_faults::types::{DiskKind, Family};
 use labrys_inventory::Inventory;
 pub use labrys_programs::is_path;
 use labrys_seed::Seed;
@@ -126,7 +126,11 @@ macro_rules! options {
 
         impl TestOptions {
             /// Returns these options, with each unset option taken from `other`.
-            pub fn or(self, other: TestOptions) -> TestOptions {
+            pub fn or(self, mut other: TestOptions) -> TestOptions {
+                // That key qualifies the faults beside which it stands.
+                if self.nemesis.is_some() && other.nemesis.is_some() {
+                    other.unavailable = None;
+                }
                 let option = merge_options(self.option.clone(), other.option.clone());
                 let swarm = self.swarm.or(other.swarm);
                 let secret = merge_options(self.secret.clone(), other.secret.clone());
@@ -267,6 +271,15 @@ options! {
     ///
     /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A run's test.toml records it
     @skip date: String = |_| String::new();
+    /// Mean time that the simulator adds to each message between two nodes while the clients run. Randomized runs draw it
+    @skip
+    link_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
+    /// Mean time that the simulator adds to each sync while the clients run. Randomized runs draw it
+    @skip
+    sync_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
+    /// Fault families that are planned, but then left out. A randomized run lists those that its machine cannot inject
+    @skip
+    unavailable: Vec<Family> = |_| Vec::new();
     /// Any number but 0 gives the clients other operations, while the faults and the slow points stay those of the seed
     @skip variation: u32 = |_| 0;
     /// Number of keys in use at a time; at most the number of clients
@@ -329,11 +342,11 @@ options! {
     /// The run is invalid if less than this percentage of operations succeeds. A failed cas, acquire or release is not counted
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     min_success_percent: u8 = |_| 0;
-    /// Stop a run at its first violation
+    /// Stop a run soon after its first new violation
     ///
-    /// Transactions and bank accounts are checked only at the end
+    /// Known failures stop nothing, and your own models and checkers judge only at the end. --keep-going turns this off
     [value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true"]
-    fail_fast: bool = |_| false;
+    fail_fast: bool = |_| true;
     /// Enable a known bug of the reference store; repeatable
     ///
     /// The reference store is Labrys's own Raft store, and the default system. `labrys-store defects` lists the names of its bugs
@@ -470,6 +483,11 @@ impl TestConfig {
 
     pub fn has_command(&self) -> bool {
         !self.command.is_empty()
+    }
+
+    /// Returns whether the run is only a command, without a system or faults.
+    pub fn is_lone_command(&self) -> bool {
+        self.has_command() && self.system == NO_SYSTEM && self.has_faults().is_ok_and(|has| !has)
     }
 
     /// Returns whether the nodes run on the machines that `--hosts` or `--attach` lists.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use labrys_checker::observer::{Observation, Planned, RequestedFaults};
 use labrys_nemesis::{
-    Fault, FaultKind, MessageAction, Plan, PlanConfig, Schedule, Scheduled, SweepAction, SweepPoint, Target,
-    plan,
+    Fault, FaultKind, LeftOut, MessageAction, Plan, PlanConfig, Schedule, Scheduled, SweepAction, SweepPoint,
+    Target, plan,
 };
 
 use crate::config::{ConfigError, NO_WORKLOAD, Sweep, TestConfig};
@@ -20,7 +20,9 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
             (1..).zip(points).map(|(id, point)| Scheduled { id, ..fault_at(point, config) }).collect();
         return Ok(Plan { schedule: Schedule { faults }, ..Plan::default() });
     }
-    Ok(plan(config.seed.fork("nemesis"), &plan_config(config)?))
+    let mut plan = plan(config.seed.fork("nemesis"), &plan_config(config)?);
+    plan.leave_out(&config.unavailable);
+    Ok(plan)
 }
 
 /// Returns how long a stall of a sweep lasts.
@@ -45,7 +47,12 @@ fn fault_at(point: &SweepPoint, config: &TestConfig) -> Scheduled {
 
 /// Returns a warning for each requested fault kind that the plan does not contain.
 pub fn unplanned_faults(plan: &Plan) -> Vec<String> {
-    plan.left_out.iter().map(|(kind, why)| format!("no {kind} will happen in this run: {why}")).collect()
+    // The command has named the unavailable families already.
+    plan.left_out
+        .iter()
+        .filter(|(_, why)| *why != LeftOut::Unavailable)
+        .map(|(kind, why)| format!("no {kind} will happen in this run: {why}"))
+        .collect()
 }
 
 /// Removes the fault kinds that do not fit into the plan, so that a randomized configuration lists only what the run contains. Removes

@@ -1,5 +1,6 @@
 //! [`ActiveRun`]: the clients, the nemesis and the history of a run, and what each phase does with them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -8,25 +9,26 @@ use labrys_checker::Checker as _;
 use labrys_checker::invariants::NO_CRASHES;
 use labrys_checker::observer::Observation;
 use labrys_checker::verdict::Validity;
-use labrys_history::{MonotonicClock, Recorder};
-use labrys_nemesis::{Plan, Schedule};
+use labrys_history::{Event, MonotonicClock, Recorder};
+use labrys_nemesis::{Fault, Plan, Schedule, Target};
 use labrys_programs::Session;
 use labrys_simulator::control::{self, Request};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
 use labrys_workloads::{Workload, WorkloadOptions};
 use tokio::task::JoinHandle;
 
+use super::fail_fast::{Referee, await_violation};
 use super::hosts::HostWatch;
 use crate::config::{InboundCut, Sweep, TestConfig, TestbedKind};
 use crate::deployment::Deployment;
-use crate::fail_fast::{self, FailFast};
-use crate::faults::{FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis};
+use crate::faults::{
+    Action, FaultDriver, OutageBudget, PlannedFaults, SkippedFaults, kept_faults, start_nemesis, step_of,
+};
 use crate::interpreter::{
     Components, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
 };
 use crate::interrupt;
 use crate::liveness::liveness;
-use crate::memory::memory_budget_bytes;
 use crate::progress::Phase;
 use crate::run_directory::RunDirectory;
 use crate::under_test::{Cluster, Readiness, Unhealthy, wait_until_recovered, wait_until_stable};
@@ -48,12 +50,12 @@ pub(super) struct Test<'a> {
     pub workload: &'a Source,
     pub plan: &'a Plan,
     pub directory: &'a RunDirectory,
+    pub referee: Option<&'a Referee>,
 }
 
 /// The components of a running test.
 pub(super) struct ActiveRun {
     recorder: Arc<Recorder>,
-    pub fail_fast: Option<Arc<FailFast>>,
     pub interpreter: Interpreter,
     generator: BoxGenerator,
     /// The process that runs the workload, if the workload is a file rather than built in.
@@ -79,7 +81,7 @@ impl ActiveRun {
         first_digests: Vec<String>,
         stop: &Stop,
     ) -> Result<ActiveRun> {
-        let Test { config, workload, plan: plan @ Plan { schedule, .. }, directory } = test;
+        let Test { config, workload, plan: plan @ Plan { schedule, .. }, directory, .. } = test;
         let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
         let options = WorkloadOptions {
             compare_and_set,
@@ -89,17 +91,9 @@ impl ActiveRun {
         };
         let Generators { setup, workload: Workload { generator, again, old_keys, final_generator }, session } =
             workload.start(&options, stop)?;
-        let model = config.checked_by();
         let version = (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
-        let (clock, is_supervised) = (MonotonicClock::start(), config.capabilities().has_virtual_time);
-        if is_supervised {
-            control::request(&Request::Origin).context("telling the supervisor when the history begins")?;
-        }
-        let recorder = Arc::new(Recorder::create(directory.history(), clock)?);
-        // Reports use this to place the nodes' logs on the history's clock.
-        let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-        let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);
-        recorder.record(Observation::RunStarted { unix_us, version }.draft())?;
+        let (recorder, clock) = begin_history(test, version)?;
+        let is_supervised = config.capabilities().has_virtual_time;
         if config.testbed == TestbedKind::Attached {
             recorder.record(
                 Observation::Attached { watches_processes: config.hosts.process.is_some() }.draft(),
@@ -114,17 +108,7 @@ impl ActiveRun {
             Some(driver) => Arc::new(driver.clone()),
             None => Arc::new(NoNemesis),
         };
-        let limits = fail_fast::Limits {
-            time_limit: config.check_time_limit,
-            memory_limit_bytes: memory_budget_bytes() / 2,
-        };
-        let fail_fast = (config.fail_fast && FailFast::supports(model))
-            .then(|| FailFast::start(recorder.clone(), model, limits, stop.clone()))
-            .transpose()?;
-        let sink: Arc<dyn EventSink> = match &fail_fast {
-            Some(checker) => checker.clone(),
-            None => recorder.clone(),
-        };
+        let sink: Arc<dyn EventSink> = recorder.clone();
         let end = Stop::new();
         let observer = tokio::spawn(observe(
             Arc::clone(&deployment.cluster),
@@ -156,15 +140,22 @@ impl ActiveRun {
         let steps = PlannedFaults::new(timed, ends_ms, Arc::new(move || cluster.signals()))
             // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
-            .closing_at(plan.closing_ms())
+            .closing_at(plan.closing_ms)
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
             .noting(faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default())
             .within(OutageBudget::of(config))
             .asking(is_supervised.then_some(kept_faults));
+        let generator = match workload {
+            Source::BuiltIn(entry) => entry.reading_after_restarts(
+                generator,
+                &options,
+                ends_of_restarts(schedule, config.node_names()),
+            ),
+            Source::Program(_) | Source::None => generator,
+        };
         let skipped_faults = steps.skipped_faults();
         Ok(ActiveRun {
             recorder,
-            fail_fast,
             interpreter: Interpreter::new(&interpreter_config, components),
             generator: after(setup, any(vec![generator, steps.boxed()]).boxed()),
             session,
@@ -185,7 +176,37 @@ impl ActiveRun {
         Ok(())
     }
 
-    pub async fn run_clients(&mut self, test: Test<'_>, stop: &Stop) -> Result<()> {
+    /// Runs the clients and the faults. If a violation stops them, records that.
+    pub async fn run_main_phase(&mut self, test: Test<'_>, cluster: &Cluster, stop: &Stop) -> Result<()> {
+        let Test { config, .. } = test;
+        let recorder = Arc::clone(&self.recorder);
+        let violation = async {
+            match test.referee {
+                // A sweep judges each of its points by itself.
+                Some(referee) if config.sweep == Sweep::OFF => {
+                    await_violation(referee, cluster, &recorder, config.capabilities().has_virtual_time).await
+                }
+                Some(_) | None => std::future::pending().await,
+            }
+        };
+        set_latency(config, config.link_latency, config.sync_latency)?;
+        let mut clients = std::pin::pin!(self.run_clients(test, stop));
+        tokio::select! {
+            biased;
+            ended = &mut clients => ended?,
+            found = violation => {
+                found?;
+                stop.request();
+                clients.await?;
+                let what = "stopped after a violation. To go on, add --fail-fast=false".to_owned();
+                recorder.record(Observation::StoppedEarly { what }.draft())?;
+            }
+        }
+        // The timeout for the recovery was chosen for the usual speed.
+        set_latency(config, Duration::ZERO, Duration::ZERO)
+    }
+
+    async fn run_clients(&mut self, test: Test<'_>, stop: &Stop) -> Result<()> {
         let driven = async {
             let Some(commands) = &self.commands else { return Ok(None) };
             if test.config.sweep == Sweep::OFF {
@@ -217,23 +238,6 @@ impl ActiveRun {
         Ok(())
     }
 
-    /// Ends the online check. If it stopped the run, records and returns the reason.
-    pub fn end_fail_fast(&mut self, warnings: &mut Vec<String>) -> Result<Option<String>> {
-        let outcome = self.fail_fast.take().map(|checker| tokio::task::block_in_place(|| checker.finish()));
-        let violation = match outcome {
-            None | Some(fail_fast::OnlineOutcome::Fine) => return Ok(None),
-            Some(fail_fast::OnlineOutcome::GaveUp(reason)) => {
-                warnings.push(format!("--fail-fast stopped checking, and the run continued: {reason}"));
-                return Ok(None);
-            }
-            Some(fail_fast::OnlineOutcome::Violated(violation)) => violation,
-        };
-        let key = violation.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
-        let why = format!("stopped at the first violation: event {}{key}", violation.prefix_end);
-        self.record(Observation::StoppedEarly { what: why.clone(), event: Some(violation.prefix_end) })?;
-        Ok(Some(why))
-    }
-
     /// If the process was interrupted, records that and returns the message.
     pub fn record_interrupt(&self, ran_for: Duration, time_limit: Duration) -> Result<Option<String>> {
         let Some(interrupted) = interrupt::received() else { return Ok(None) };
@@ -242,7 +246,7 @@ impl ActiveRun {
         let interrupted =
             if control::is_inside() { "interrupted".to_owned() } else { interrupted.to_string() };
         let reason = format!("{interrupted} after {seconds:.1} s of {limit}");
-        self.record(Observation::StoppedEarly { what: reason.clone(), event: None })?;
+        self.record(Observation::StoppedEarly { what: reason.clone() })?;
         Ok(Some(reason))
     }
 
@@ -380,7 +384,7 @@ impl ActiveRun {
         self.hosts.iter().try_for_each(|hosts| hosts.record())?;
         let (observations, _of_lost_nodes) = cluster.remaining_observations().await?;
         observations.into_iter().try_for_each(|observation| self.record(observation))?;
-        self.record(Observation::StoppedEarly { what: format!("{error:#}"), event: None })?;
+        self.record(Observation::StoppedEarly { what: format!("{error:#}") })?;
         self.end_history()
     }
 
@@ -389,10 +393,7 @@ impl ActiveRun {
         for observation in cluster.closing_observations().await? {
             self.record(observation)?;
         }
-        // The request fails on real nodes.
-        if let Some(features) = labrys_simulator::control::missing().ok().filter(|all| !all.is_empty()) {
-            self.record(Observation::NotSimulated(features))?;
-        }
+        record_what_was_not_simulated(&self.recorder)?;
         self.end_history()
     }
 
@@ -402,6 +403,54 @@ impl ActiveRun {
         self.recorder.finish()?;
         Ok(())
     }
+}
+
+/// Creates the history, whose clock starts now. `version` is that of the system.
+pub(super) fn begin_history(
+    test: Test<'_>,
+    version: Option<String>,
+) -> Result<(Arc<Recorder>, MonotonicClock)> {
+    let clock = MonotonicClock::start();
+    if test.config.capabilities().has_virtual_time {
+        control::request(&Request::Origin).context("telling the supervisor when the history begins")?;
+    }
+    let recorder = Arc::new(Recorder::create(test.directory.history(), clock)?);
+    // Reports use this to place the nodes' logs on the history's clock.
+    let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+    let unix_us = i64::try_from(unix_us).unwrap_or(i64::MAX);
+    recorder.record(Observation::RunStarted { unix_us, version }.draft())?;
+    Ok((recorder, clock))
+}
+
+pub(super) fn record_what_was_not_simulated(recorder: &Recorder) -> Result<()> {
+    // The request fails on real nodes.
+    if let Some(features) = control::missing().ok().filter(|all| !all.is_empty()) {
+        recorder.record(Observation::NotSimulated(features).draft())?;
+    }
+    Ok(())
+}
+
+fn set_latency(config: &TestConfig, link: Duration, sync: Duration) -> Result<()> {
+    if config.capabilities().has_virtual_time {
+        let (link_us, sync_us) = (link.as_micros().try_into()?, sync.as_micros().try_into()?);
+        control::request(&Request::SetLatency { link_us, sync_us }).context("setting the latencies")?;
+    }
+    Ok(())
+}
+
+/// Returns a function that tells whether an event is the end of a fault that has restarted all nodes.
+fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) -> bool + use<> {
+    // The list of a run's faults names the nodes.
+    let is_all = |target: &Target| {
+        nodes.len() == 1
+            || *target == Target::All
+            || nodes.iter().all(|node| target.names().contains(&node.as_str()))
+    };
+    let restarts = schedule.faults.iter().filter(
+        |it| matches!(&it.fault, Fault::Kill { target } | Fault::PowerCut { target, .. } if is_all(target)),
+    );
+    let ends = BTreeSet::from_iter(restarts.map(|it| (it.id, Action::Undo)));
+    move |event| step_of(&event.value).is_some_and(|step| ends.contains(&step))
 }
 
 /// Separates a wait that the system has failed, whose inner error says what is missing, from other errors.

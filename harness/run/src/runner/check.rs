@@ -22,7 +22,7 @@ use crate::verdict::check_within_limits;
 pub struct RunOutcome {
     /// The verdict, also stored in the run directory.
     pub verdict: Verdict,
-    /// Why the run was stopped before its time limit: a signal, or `--fail-fast`.
+    /// The signal that has stopped the run before its time limit, in words.
     pub stopped_early: Option<String>,
     /// Problems that do not affect the verdict, such as a failed teardown.
     pub warnings: Vec<String>,

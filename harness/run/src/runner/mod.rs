@@ -6,7 +6,9 @@
 //! time, so there the history is checked all the same, and a violation wins over the error.
 
 mod active;
+mod alone;
 mod check;
+mod fail_fast;
 mod hosts;
 
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use tokio::sync::watch;
 use self::active::{ActiveRun, COMPARE_AND_SET, Test};
 use self::check::conclude;
 pub use self::check::{Recorded, RunOutcome, check_later};
+pub use self::fail_fast::Referee;
 use crate::config::{ClockControl, TestConfig, TestbedKind};
 use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
 use crate::error::ErrorKind;
@@ -68,9 +71,10 @@ pub async fn run(
     system: &System,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
+    referee: Option<&Referee>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
-    let result = run_unmasked(config, system, namespaces, directory, progress).await;
+    let result = run_unmasked(config, system, namespaces, directory, referee, progress).await;
     let package = python_directory(&directory.internal());
     if package.exists()
         && let Err(error) = std::fs::remove_dir_all(&package)
@@ -93,6 +97,7 @@ async fn run_unmasked(
     system: &System,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
+    referee: Option<&Referee>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
     tracing::info!("{}", Phase::SettingUp);
@@ -117,7 +122,7 @@ async fn run_unmasked(
     }
     let stop = Stop::new();
     let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
-    let test = Test { config, workload: &workload, plan: &plan, directory };
+    let test = Test { config, workload: &workload, plan: &plan, directory, referee };
     let result = run_on(&mut deployment, test, checkers, progress, &stop).await;
     watcher.abort();
     let was_valid = result
@@ -176,16 +181,11 @@ async fn run_on(
 ) -> Result<Ran> {
     let Test { config, directory, .. } = test;
     progress.send_modify(|progress| progress.time_limit = config.time_limit);
-    let mut active = begin(deployment, test, &progress, stop).await?;
-    let recorded = match record(&mut active, deployment, test, &progress, stop).await {
-        Err(error) if config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
-            tokio::task::block_in_place(|| deployment.testbed.machines.iter().for_each(|it| it.settle()));
-            let closed = active.abandon(&deployment.cluster, &error).await;
-            let warnings =
-                Vec::from_iter(closed.err().map(|error| format!("closing the history: {error:#}")));
-            Recorded { stopped_early: None, warnings, error: Some(error.into()) }
-        }
-        recorded => recorded?,
+    let recorded = if config.is_lone_command() {
+        enter(&progress, Phase::Running);
+        alone::record(&deployment.cluster, test, stop).await?
+    } else {
+        record_or_salvage(deployment, test, &progress, stop).await?
     };
     enter(&progress, Phase::Checking);
     // Mask before the check: a verdict quotes shortened errors, and a secret that was cut short could no longer be recognized.
@@ -196,6 +196,25 @@ async fn run_on(
     let (config, directory) = (config.clone(), directory.clone());
     let checked = tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
     Ok(Ran::Checked(checked.await??))
+}
+
+async fn record_or_salvage(
+    deployment: &mut Deployment,
+    test: Test<'_>,
+    progress: &watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<Recorded> {
+    let mut active = begin(deployment, test, progress, stop).await?;
+    match record(&mut active, deployment, test, progress, stop).await {
+        Err(error) if test.config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
+            tokio::task::block_in_place(|| deployment.testbed.machines.iter().for_each(|it| it.settle()));
+            let closed = active.abandon(&deployment.cluster, &error).await;
+            let warnings =
+                Vec::from_iter(closed.err().map(|error| format!("closing the history: {error:#}")));
+            Ok(Recorded { stopped_early: None, warnings, error: Some(error.into()) })
+        }
+        recorded => recorded,
+    }
 }
 
 fn enter(progress: &watch::Sender<Progress>, phase: Phase) {
@@ -261,10 +280,6 @@ async fn begin(
             "the clients of {system} have no `{COMPARE_AND_SET}`: registers are only read and written"
         ));
     }
-    if config.fail_fast && active.fail_fast.is_none() {
-        let workload = &config.workload;
-        warnings.push(format!("--fail-fast has no effect: a run of `{workload}` is checked only at its end"));
-    }
     // Report these now rather than with the outcome, which may be hours away.
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     progress.send_modify(|progress| progress.warnings.append(&mut warnings));
@@ -294,11 +309,10 @@ async fn record(
         ))
     });
     let started = Instant::now();
-    let result = active.run_clients(test, stop).await;
+    let result = active.run_main_phase(test, &deployment.cluster, stop).await;
     let ran_for = started.elapsed();
     reporter.inspect(|reporter| reporter.abort());
     result?;
-    let stopped_early = active.end_fail_fast(&mut warnings)?;
     active.record_skipped_faults()?;
     if let Some(count) = deployment.cluster.clients().retried_writes() {
         active.record(Observation::RetriedWrites(count))?;
@@ -328,7 +342,7 @@ async fn record(
     active.record_external_exits(deployment)?;
     active.record_unprotected_data(&deployment.cluster, &mut warnings)?;
     warnings.extend(deployment.tear_down().await);
-    let stopped_early = stopped_early.or(active.record_interrupt(ran_for, config.time_limit)?);
+    let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
     if let Some(error) = &nemesis_error {
         let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
         active.record(Observation::finding("faults-undone", Validity::Unknown, &reason))?;

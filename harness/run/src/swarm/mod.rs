@@ -8,6 +8,7 @@
 //! [`randomize`] is a pure function. Each option has its own random stream, so setting one option changes
 //! only those that depend on it.
 
+mod latency;
 pub mod tables;
 
 use std::collections::BTreeSet;
@@ -75,7 +76,7 @@ pub fn randomize(
 ) -> TestOptions {
     let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, machine };
     let drawn = swarm.options();
-    given.or(drawn)
+    swarm.with_latencies(given.clone().or(drawn))
 }
 
 /// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
@@ -93,7 +94,7 @@ pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
         ("key-count", given.key_count.is_none(), config.key_count.to_string()),
         ("ops-per-key", given.ops_per_key.is_none(), config.ops_per_key.to_string()),
         ("unique-values", given.unique_values.is_none() && config.unique_values, "true".to_owned()),
-        ("rate", given.rate.is_none(), config.rate.to_string()),
+        ("rate", given.rate != Some(config.rate), config.rate.to_string()),
         ("operation-timeout", given.operation_timeout.is_none(), duration(config.operation_timeout)),
         ("nemesis", given.nemesis.is_none() && given.faults.is_none(), config.nemesis.join(",")),
         ("inbound-cut", given.inbound_cut.is_none() && has_inbound_cut, config.inbound_cut.name().to_owned()),
@@ -205,6 +206,10 @@ impl<'a> Swarm<'a> {
             tables::RATES
         };
         let time_limit = self.time_limit(failover_time);
+        let draw = |swarm: &Swarm<'_>| {
+            swarm.nemesis(nodes, workload.as_deref(), excluded.clone(), self.given.time_limit.or(time_limit))
+        };
+        let (nemesis, unavailable) = is_planned.then(|| self.on_any_machine(draw)).unzip();
         TestOptions {
             nodes: Some(nodes),
             time_limit,
@@ -219,9 +224,8 @@ impl<'a> Swarm<'a> {
             unique_values: Some(self.pick("unique-values", tables::UNIQUE_VALUES)),
             rate: Some(self.pick("rate", rates)),
             operation_timeout: Some(self.operation_timeout(failover_time)),
-            nemesis: is_planned.then(|| {
-                self.nemesis(nodes, workload.as_deref(), excluded, self.given.time_limit.or(time_limit))
-            }),
+            nemesis,
+            unavailable,
             workload,
             inbound_cut,
             nemesis_interval: Some(Duration::ZERO),
@@ -234,6 +238,24 @@ impl<'a> Swarm<'a> {
             }),
             option: Some(option),
             ..TestOptions::default()
+        }
+    }
+
+    /// Returns the kinds that `draw` gives on a machine that lacks nothing, and the families of those that this one lacks. So a seed has
+    /// the same other faults everywhere. Only if none would be left does it draw among what is available.
+    fn on_any_machine(&self, draw: impl Fn(&Swarm<'_>) -> Vec<String>) -> (Vec<String>, Vec<Family>) {
+        let names = draw(&Swarm { machine: Machine { missing: &[], ..self.machine }, ..*self });
+        let kinds: Vec<FaultKind> =
+            names.iter().filter_map(|name| name.split('=').next()?.parse().ok()).collect();
+        let mut lacking = self.machine.missing.to_vec();
+        lacking.retain(|family| kinds.iter().any(|kind| kind.needs(*family)));
+        let is_left = |kind: &FaultKind| {
+            kind.family() != Some(Family::Clock) && !lacking.iter().any(|family| kind.needs(*family))
+        };
+        if self.testbed().capabilities().is_local && kinds.iter().any(is_left) {
+            (names, lacking)
+        } else {
+            (draw(self), Vec::new())
         }
     }
 
@@ -398,10 +420,14 @@ impl<'a> Swarm<'a> {
         {
             tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect()
         } else {
-            let mut kinds = self.random_kinds(nodes, is_possible);
-            kinds.extend(self.final_kinds(is_possible));
-            let conditional =
-                self.conditional_kinds(workload).filter(|name| !excluded.contains(kind_name(name)));
+            let (mut kinds, has_only_episodes) = self.final_kinds(nodes, is_possible);
+            if !has_only_episodes {
+                kinds = [self.random_kinds(nodes, is_possible), kinds].concat();
+            }
+            let is_final = |name: &str| name.parse().is_ok_and(|kind: FaultKind| kind.is_final());
+            let conditional = self
+                .conditional_kinds(workload)
+                .filter(|name| !excluded.contains(kind_name(name)) && (!has_only_episodes || is_final(name)));
             kinds.extend(conditional.map(str::to_owned));
             kinds
         };
@@ -438,18 +464,32 @@ impl<'a> Swarm<'a> {
         step.iter().copied().chain(upgrade)
     }
 
-    /// Picks how the run closes: with damage to the disks, as far as the system tolerates that, and then a restart.
-    fn final_kinds(&self, is_possible: impl Fn(&str) -> bool) -> Vec<String> {
-        if !self.description.has_data_directory() || !self.pick("closing", tables::CLOSES_WITH_RESTART) {
-            return Vec::new();
+    /// Picks how episodes end: with damage to the disks, as far as the system tolerates that, and then a restart. Also returns whether they
+    /// have no other faults.
+    fn final_kinds(&self, nodes: usize, is_possible: impl Fn(&str) -> bool) -> (Vec<String>, bool) {
+        if !self.description.has_data_directory() || !self.pick("episodes", tables::HAS_EPISODES) {
+            return (Vec::new(), false);
         }
-        let one_of = |table: &[(u32, &str)]| {
+        let [mut damages, restarts] = [tables::FINAL_DAMAGE, tables::FINAL_RESTARTS].map(|table| {
             let family = |name: &str| name.parse::<FaultKind>().ok()?.family();
             let mut kinds = table.to_vec();
             kinds.retain(|(_, name)| is_possible(name) && family(name).is_some_and(|it| self.has_family(it)));
-            (!kinds.is_empty()).then(|| self.pick(table[0].1, &kinds).to_owned())
-        };
-        [tables::FINAL_DAMAGE, tables::FINAL_RESTARTS].into_iter().filter_map(one_of).collect()
+            kinds
+        });
+        let are_alone = !damages.is_empty()
+            && self.given.require_effect.is_none()
+            && self.pick("only episodes", tables::ONLY_EPISODES[usize::from(nodes == 1)]);
+        let mut kinds = Vec::new();
+        // Beside other faults, a run usually has two episodes.
+        while !damages.is_empty() && (are_alone || kinds.len() < 2) {
+            let damage = self.pick(&format!("damage {}", kinds.len()), &damages);
+            damages.retain(|(_, other)| *other != damage);
+            kinds.push(damage.to_owned());
+        }
+        if !restarts.is_empty() {
+            kinds.push(self.pick("restart", &restarts).to_owned());
+        }
+        (kinds, are_alone)
     }
 
     fn add_message_kinds(&self, kinds: &mut Vec<String>) {
@@ -540,8 +580,7 @@ impl<'a> Swarm<'a> {
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         is_supported
             && (kind.family() != Some(Family::Clock) || is_clock_supported)
-            // It drops only data packets. That needs a kernel module, which is probed together with those for network faults.
-            && (kind.name() != "membership-partitioned" || self.has_family(Family::Network))
+            && (!kind.needs(Family::Network) || self.has_family(Family::Network))
             && (kind.family() != Some(Family::Disk) || self.has_disks())
             && (has_failpoints || kind.name() != "application-failpoint")
             && !kind.generate(&mut Seed(0).rng(), window).is_empty()

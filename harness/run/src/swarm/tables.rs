@@ -43,6 +43,22 @@ pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (8, 1000.0)];
 /// Total operations per second in the simulator, where each operation costs CPU time.
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
 
+/// Whether the links and the disks of a simulated run are slow. The work in flight is the rate times the latency, and only the rate costs
+/// CPU time. Some bugs need a fast node.
+pub const SLOW_LINKS_AND_DISKS: &[(u32, [bool; 2])] =
+    &[(4, [false, false]), (2, [true, false]), (2, [false, true]), (2, [true, true])];
+
+/// The latencies of a slow link and a slow disk: so many fit into the failover time, and they are at most this long. A commit and an
+/// election then still take a small part of any timeout.
+pub const SLOW_LATENCIES: [(u32, Duration); 2] =
+    [(40, Duration::from_millis(20)), (25, Duration::from_millis(60))];
+
+/// Total operations per second in a slow run.
+pub const SLOW_RATE: f64 = 30.0;
+
+/// A shorter run is never slow, because it would have too few operations.
+pub const MIN_SLOW_TIME_LIMIT: Duration = Duration::from_secs(5);
+
 /// Operation timeouts, in multiples of the failover time.
 pub const OPERATION_TIMEOUTS: &[(u32, u32)] = &[(3, 1), (2, 3), (1, 10)];
 
@@ -102,8 +118,11 @@ pub const POINT_KINDS: [(Family, &str); 2] =
 /// Whether a run upgrades a system that names another version.
 pub const UPGRADES: &[(u32, bool)] = &[(3, true), (7, false)];
 
-/// Whether a run of a system that keeps files closes with one of [`FINAL_DAMAGE`], further writes, and one of [`FINAL_RESTARTS`].
-pub const CLOSES_WITH_RESTART: &[(u32, bool)] = &[(9, true), (1, false)];
+/// Whether a run of a system that keeps files has episodes: one of [`FINAL_DAMAGE`], further writes, and one of [`FINAL_RESTARTS`].
+pub const HAS_EPISODES: &[(u32, bool)] = &[(9, true), (1, false)];
+
+/// Whether episodes with damage have no other faults, which makes them short and many: in a cluster, and on a single node.
+pub const ONLY_EPISODES: [&[(u32, bool)]; 2] = [&[(2, true), (8, false)], &[(4, true), (6, false)]];
 
 /// Writes that fail or are torn. They hit all nodes, because a node that was spared would repair the others.
 pub const FINAL_DAMAGE: &[(u32, &str)] =

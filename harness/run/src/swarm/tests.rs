@@ -294,23 +294,54 @@ fn only_supported_faults_are_chosen() {
     assert_eq!(seen(machines, |config| vec![config.nodes]), BTreeSet::from([2]));
     seen("nodes = 1", |config| config.nemesis.clone());
     seen("disk = 'ext4'", |config| config.nemesis.clone());
-    let description = Description::parse(SYSTEM, Path::new("system.toml")).expect("a description");
-    let kinds = (0..200).flat_map(|seed| {
-        let missing = [Family::Disk, Family::PowerCut];
-        randomize(TestOptions::default(), Seed(seed), &description, without(&missing))
-            .nemesis
-            .unwrap_or_default()
-    });
-    assert!({ kinds }.all(|kind| !kind.starts_with("disk") && !kind.starts_with("power-cut")));
-    for seed in 0..200 {
-        let options =
-            randomize(TestOptions::default(), Seed(seed), &description, without(&[Family::Network]));
-        let drops_data = options.nemesis.iter().flatten().any(|kind| kind == "membership-partitioned");
-        assert!(!drops_data && options.inbound_cut.is_none(), "{options:?}");
-        let options =
-            randomize(TestOptions::default(), Seed(seed), &description, without(&[Family::PowerCut]));
-        assert!(options.nemesis.iter().flatten().all(|kind| !kind.contains("power-cut")), "{options:?}");
+}
+
+#[test]
+fn a_missing_family_changes_only_its_own_faults() {
+    let description = Description::parse(
+        &SYSTEM.replace("start = ['x']", "start = ['x', '{data}']"),
+        Path::new("system.toml"),
+    )
+    .expect("a description");
+    let faults = |seed, missing| {
+        let config = randomize(TestOptions::default(), Seed(seed), &description, without(missing))
+            .resolve(Seed(seed))
+            .expect("a configuration");
+        assert!(!missing.contains(&Family::Network) || config.inbound_cut == InboundCut::None);
+        let plan = planned(&config).expect("a plan");
+        Vec::from_iter(plan.kinds.into_iter().zip(plan.schedule.faults))
+    };
+    for missing in [&[Family::Disk, Family::PowerCut][..], &[Family::Network]] {
+        let is_available = |kind: &FaultKind| missing.iter().all(|family| !kind.needs(*family));
+        for seed in 0..100 {
+            let (mut expected, found) = (faults(seed, &[]), faults(seed, missing));
+            expected.retain(|(kind, _)| is_available(kind));
+            assert!(!found.is_empty() && found.iter().all(|(kind, _)| is_available(kind)), "{seed}");
+            assert!(
+                found == expected || expected.iter().all(|(kind, _)| kind.family() == Some(Family::Clock)),
+                "{seed}"
+            );
+        }
     }
+}
+
+#[test]
+fn six_simulated_runs_in_ten_are_slow_unless_the_user_counts_on_speed() {
+    let system = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\ndefaults.rate = 200.0";
+    for (options, expected) in [
+        ("", 30),
+        ("rate = 30.0", 30),
+        ("nodes = 1", 20),
+        ("rate = 500.0", 0),
+        ("max-outage = '1s'", 0),
+        ("sync-latency = '0s'", 0),
+    ] {
+        let runs = runs_of(system, &format!("testbed = 'sim'\n{options}"));
+        let slow = Vec::from_iter(runs.iter().filter(|run| !(run.link_latency + run.sync_latency).is_zero()));
+        assert_eq!(slow.len(), expected, "{options}");
+        assert!(slow.iter().all(|run| run.rate == tables::SLOW_RATE));
+    }
+    assert!(runs_of(system, "").iter().all(|run| run.rate == 200.0 && run.link_latency.is_zero()));
 }
 
 #[test]
@@ -412,24 +443,24 @@ fn a_lasting_clock_step_follows_the_final_restart_unless_a_service_may_have_jobs
         let runs = runs_of(service, &format!("nodes = 2\ntestbed = 'sim'\nworkload = '{workload}'"));
         let closes_so = |run: &TestConfig| {
             let kinds = planned(run).expect("a plan").kinds;
-            kinds
-                .iter()
-                .filter(|kind| kind.is_final())
-                .map(FaultKind::name)
-                .eq(["kill", "clock-jump-far-back"])
+            kinds.iter().filter(|kind| kind.is_final()).map(FaultKind::name).eq([
+                "kill",
+                "kill",
+                "clock-jump-far-back",
+            ])
         };
         assert_eq!(runs.iter().any(closes_so), expected, "{workload}");
     }
 }
 
 #[test]
-fn nine_runs_in_ten_close_with_the_damage_that_a_system_tolerates_and_a_restart() {
+fn nine_runs_in_ten_have_episodes_with_the_damage_that_a_system_tolerates_and_a_restart() {
     let with_data = "port = 1\nclient = 'x'\nstart = ['x', '{data}']\n";
     for (faults, ending) in [("[]", &[Family::Kill][..]), ("['disk']", &[Family::Disk, Family::Kill])] {
         let closes = |run: &&TestConfig| {
             let kinds = planned(run).expect("a plan").kinds;
-            Vec::from_iter(kinds.iter().skip_while(|kind| !kind.is_final()).filter_map(FaultKind::family))
-                == ending
+            Vec::from_iter(kinds.iter().filter(|kind| kind.is_final()).filter_map(FaultKind::family))
+                .ends_with(&ending.repeat(2))
         };
         assert_eq!(
             runs_of(&format!("{with_data}faults = {faults}"), "nodes = 1").iter().filter(closes).count(),

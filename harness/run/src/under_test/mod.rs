@@ -45,7 +45,9 @@ use labrys_nemesis::{Family, Fault};
 use crate::config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConfig, TestbedKind, is_path};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
-pub(crate) use cluster::{Executed, Execution, Place, Replies, python_directory};
+pub(crate) use cluster::{
+    Executed, Execution, LogScans, Place, Replies, is_pytest, python_directory, starts_tests_of_node,
+};
 pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
 pub use image::ContainerOptions;
 pub use labrys_checker::observer::Observation;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use labrys_checker::failure::gist;
 use labrys_checker::observer::AssertionOutcome;
@@ -37,6 +38,11 @@ const FAILURES: [&str; 6] = [
 /// Reports of corruption. They are expected if the run damages disks.
 const CORRUPTION: &str =
     r"(?i)\b(is corrupt(ed)?|data corruption|corruption detected|(checksum|crc) mismatch)\b";
+
+/// The [`FAILURES`], and then [`CORRUPTION`].
+static DEFAULTS: LazyLock<RegexSet> = LazyLock::new(|| {
+    RegexSet::new(FAILURES.into_iter().chain([CORRUPTION])).expect("the patterns are tested")
+});
 
 /// The errors that disk faults inject. A process may report one by a panic, whether or not it survives that.
 const DISK_ERRORS: &str = r"(?i)input/output error|no space left on device";
@@ -74,6 +80,13 @@ impl LogPatterns {
             .try_for_each(|pattern| Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}")))
     }
 
+    /// Returns a function that tells whether a line may be a failure, depending on its circumstances.
+    pub(super) fn matcher(&self) -> impl Fn(&str) -> bool + use<> {
+        let [own, allowed] = [&self.failures, &self.allowed]
+            .map(|patterns| RegexSet::new(patterns).expect("the patterns were checked"));
+        move |line| (own.is_match(line) || DEFAULTS.is_match(line)) && !allowed.is_match(line)
+    }
+
     /// Returns the failures in the log of `node`. `age_ms` says how long ago the line with a given number was written.
     pub(super) fn scan(
         &self,
@@ -82,9 +95,13 @@ impl LogPatterns {
         circumstances: &Circumstances,
         age_ms: impl Fn(u64) -> u64,
     ) -> Result<Vec<Observation>, regex::Error> {
-        let defaults = FAILURES.into_iter().chain((!circumstances.has_disk_faults).then_some(CORRUPTION));
-        let (defaults, own, allowed) =
-            (RegexSet::new(defaults)?, RegexSet::new(&self.failures)?, RegexSet::new(&self.allowed)?);
+        let is_default = |line: &str| {
+            DEFAULTS
+                .matches(line)
+                .iter()
+                .any(|pattern| pattern < FAILURES.len() || !circumstances.has_disk_faults)
+        };
+        let (own, allowed) = (RegexSet::new(&self.failures)?, RegexSet::new(&self.allowed)?);
         let (mut findings, mut offset, mut counts) = (Vec::new(), 0, BTreeMap::new());
         let mut is_news = |line: &str| {
             *counts.entry(gist(line)).and_modify(|count| *count += 1).or_insert(1) <= MAX_SIMILAR_FINDINGS
@@ -99,7 +116,7 @@ impl LogPatterns {
                     || line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
             };
             let is_excused = || is_of_crash() || circumstances.had_disk_errors && names_disk_error();
-            let is_failure = own.is_match(&line) || defaults.is_match(&line) && !is_excused();
+            let is_failure = own.is_match(&line) || is_default(&line) && !is_excused();
             if is_failure && !allowed.is_match(&line) && findings.len() < MAX_FINDINGS && is_news(&line) {
                 findings.push(Observation::Invariant {
                     name: None,

@@ -73,11 +73,19 @@ pub(super) struct Follower {
     /// The number of bytes and lines of the log that have been read; `None` before the first poll.
     position: Option<(u64, u64)>,
     signals: BTreeMap<String, StateSignal>,
+    /// Tells whether some lines of the log may report a failure.
+    is_suspect: Box<dyn Fn(&str) -> bool + Send>,
+    /// The number of polls that have found such lines.
+    pub suspicions: u64,
 }
 
 impl Follower {
-    pub fn new(patterns: Vec<(String, Regex)>, commands: Vec<(String, CommandLine)>) -> Follower {
-        Follower { patterns, commands, position: None, signals: BTreeMap::new() }
+    pub fn new(
+        patterns: Vec<(String, Regex)>,
+        commands: Vec<(String, CommandLine)>,
+        is_suspect: Box<dyn Fn(&str) -> bool + Send>,
+    ) -> Follower {
+        Follower { patterns, commands, position: None, signals: BTreeMap::new(), is_suspect, suspicions: 0 }
     }
 
     pub fn has_commands(&self) -> bool {
@@ -91,6 +99,7 @@ impl Follower {
         let added = host.read_file_from(log_file, offset).unwrap_or_default();
         let complete = &added[..added.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)];
         let text = String::from_utf8_lossy(complete);
+        self.suspicions += u64::from((self.is_suspect)(&text));
         // What a node logged before the run began must not trigger a fault.
         let new_text = if self.position.is_some() { &*text } else { "" };
         for (name, pattern) in &self.patterns {
@@ -112,6 +121,8 @@ impl Follower {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Followed {
     pub signals: BTreeMap<String, StateSignal>,
+    /// See [`Follower::suspicions`].
+    pub suspicions: u64,
     /// The log's line count and the time, for each poll that found new lines.
     growth: Vec<(u64, Instant)>,
 }
@@ -122,6 +133,11 @@ impl Followed {
         if self.growth.last().is_none_or(|(before, _)| lines > *before) {
             self.growth.push((lines, now));
         }
+    }
+
+    /// Returns how long ago the line with this 1-based number was first seen, or 0.
+    pub fn age_ms(&self, line: u64) -> u64 {
+        self.first_seen(line).map_or(0, |at| at.elapsed().as_millis() as u64)
     }
 
     /// Returns when the line with this 1-based number was first seen, if it was.

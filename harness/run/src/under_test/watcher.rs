@@ -155,6 +155,7 @@ impl Watcher {
                 let Ok((result, returned)) = run_poll(is_instant, poll).await else { return };
                 follower = returned;
                 lock(&shared.followed)[node].update(result, began);
+                lock(&shared.followed)[node].suspicions = follower.suspicions;
                 if is_instant {
                     changes.next().await;
                     continue;

@@ -1,6 +1,6 @@
 //! [`Executor`]: runs the commands of a workload, and records how each execution ends.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -57,6 +57,8 @@ pub(super) struct Executor {
     executions: AtomicUsize,
     /// What has failed before any fault. It is reported once, so that the other tests can go on and meet the faults.
     first_failures: Mutex<Vec<CommandFailure>>,
+    /// How many tests each command has skipped before any fault.
+    first_skips: Mutex<BTreeMap<String, usize>>,
     /// The sentences about the verdict's scope that have been recorded.
     stated: Mutex<BTreeSet<String>>,
 }
@@ -70,6 +72,7 @@ impl Executor {
             sink: Mutex::new(Sink::Waiting(Vec::new())),
             executions: AtomicUsize::new(1),
             first_failures: Mutex::default(),
+            first_skips: Mutex::default(),
             stated: Mutex::default(),
         }
     }
@@ -154,12 +157,27 @@ impl Executor {
         let is_read_only = self.why_read_only().is_some();
         let circumstances = Circumstances { config: &self.config, command, phase, within, is_read_only };
         let mut judgement = tokio::task::block_in_place(|| circumstances.judge(&executed));
+        self.compare_skips(command, phase, &mut judgement);
         self.record(executed.results.assertions)?;
         self.record_scope(judgement.assumptions.clone(), judgement.not_checked.clone())?;
         judgement
             .problems
             .retain(|problem| !lock(&self.first_failures).iter().any(|first| is_repetition(problem, first)));
         Ok(Ended { judgement, is_cut_off: executed.exit_code.is_none(), took, log_file: executed.log_file })
+    }
+
+    /// A test may skip itself because its service has not recovered.
+    fn compare_skips(&self, command: &Command, phase: CommandPhase, judgement: &mut Judgement) {
+        let mut first_skips = lock(&self.first_skips);
+        if matches!(phase, CommandPhase::First | CommandPhase::Repeated) {
+            first_skips.insert(command.name.clone(), judgement.skipped_tests);
+        } else if phase == CommandPhase::Final
+            && first_skips.get(&command.name).is_some_and(|first| judgement.skipped_tests > *first)
+        {
+            judgement
+                .shortfall
+                .get_or_insert("skips tests after the recovery that it ran before the faults".to_owned());
+        }
     }
 
     fn record_end(&self, command: &Command, phase: CommandPhase, ended: &Ended) -> Result<()> {

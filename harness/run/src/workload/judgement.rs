@@ -24,7 +24,7 @@ pub(super) const NO_TESTS: &str = "found no tests, or skipped them all";
 
 pub(super) const KEEP_THE_DATA: &str = "Let the tests use fresh ids and keep their data (docs/services.md)";
 
-const OTHER_STEPS: &str = "so steps other than its failed tests may have failed, or not run. Let it go on after those tests, and exit with 0 (docs/services.md)";
+const OTHER_STEPS: &str = "which may have another cause besides its failed tests. To list those as known, run it from a script that then exits with 0 (docs/services.md)";
 
 #[derive(Default)]
 pub(super) struct Judgement {
@@ -36,6 +36,7 @@ pub(super) struct Judgement {
     pub not_checked: Vec<String>,
     /// Whether its reports have no test that has run.
     pub has_no_tests: bool,
+    pub skipped_tests: usize,
     /// The number of records that a checking command has examined, if it says.
     pub examined: Option<u64>,
 }
@@ -65,6 +66,7 @@ impl Circumstances<'_> {
                 judgement.doubt(format!("wrote a file that is not JUnit XML to {{results}}: {error}"));
             }
         }
+        judgement.skipped_tests = tests.skipped;
         match executed.exit_code {
             _ if !executed.deadlock.is_empty() => {
                 tests.failures.push(CommandFailure::Deadlock { places: executed.deadlock.clone() })

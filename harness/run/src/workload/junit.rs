@@ -12,6 +12,8 @@ use labrys_sanitize::secrets;
 use regex::Regex;
 use roxmltree::{Document, Node};
 
+use crate::under_test::{is_pytest, starts_tests_of_node};
+
 /// The last two are those of a test that Maven or nextest has repeated until it passed. What it saw the first time has still happened.
 const FAILURES: [&str; 4] = ["failure", "error", "flakyFailure", "flakyError"];
 
@@ -91,22 +93,24 @@ impl Tests {
     }
 }
 
-/// Returns whether a command only starts a test runner. Any other may have further steps, whose failure has the same exit code.
+/// Returns whether a command only starts pytest or Node.js's runner. Any other may have further steps, or errors that its report lacks.
 pub(super) fn is_only_a_runner(words: &[String]) -> bool {
-    const RUNNERS: [&str; 9] =
-        ["ctest", "gotestsum", "jest", "mocha", "phpunit", "pytest", "pytest-3", "rspec", "vitest"];
-    let Some((program, rest)) = words.split_first() else { return false };
-    let name = program.rsplit('/').next().unwrap_or(program);
-    match (name, &Vec::from_iter(rest.iter().map(String::as_str))[..]) {
-        ("sh" | "bash", ["-c" | "-ec", line]) => {
-            !line.contains([';', '&', '|', '\n'])
-                && shlex::split(line).is_some_and(|words| is_only_a_runner(&words))
+    const LAUNCHERS: [&str; 6] = ["coverage", "env", "poetry", "run", "timeout", "uv"];
+    let is_launcher = |word: &str| {
+        let name = word.rsplit('/').next().unwrap_or(word);
+        LAUNCHERS.contains(&word)
+            || name.starts_with("python")
+            || word.contains('=')
+            || word.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+    };
+    match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        ["sh" | "bash", "-c" | "-ec", line] => {
+            !line.trim().contains([';', '&', '|', '\n'])
+                && shlex::split(line)
+                    .is_some_and(|words| !starts_tests_of_node(&words) && is_only_a_runner(&words))
         }
-        ("node", [option, ..]) => option.starts_with("--test"),
-        ("uv" | "poetry", ["run", ..]) | ("bundle", ["exec", ..]) => is_only_a_runner(&rest[1..]),
-        (_, ["-m", ..]) if name.starts_with("python") => is_only_a_runner(&rest[1..]),
-        _ if matches!(name, "env" | "npx") || program.contains('=') => is_only_a_runner(rest),
-        _ => RUNNERS.contains(&name),
+        _ if starts_tests_of_node(words) => true,
+        _ => words.iter().find(|word| !is_launcher(word)).is_some_and(|word| is_pytest(word)),
     }
 }
 
@@ -229,9 +233,13 @@ mod tests {
     #[test]
     fn a_command_that_may_have_other_steps_is_not_a_runner() {
         let is_runner = |line| is_only_a_runner(&shlex::split(line).unwrap());
-        for line in
-            [".venv/bin/pytest -q", "env A=/b python3 -m pytest", "sh -ec 'uv run pytest'", "node --test"]
-        {
+        for line in [
+            ".venv/bin/pytest -q",
+            "env A=/b python3 -m pytest",
+            "sh -ec 'uv run pytest'",
+            "timeout 60 coverage run -m pytest",
+            "node --test --test-reporter=junit",
+        ] {
             assert!(is_runner(line), "{line}");
         }
         for line in [

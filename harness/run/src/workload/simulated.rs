@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use labrys_checker::Budget;
 use labrys_checker::observer::Observation;
-use labrys_checker::verdict::Verdict;
+use labrys_checker::verdict::{Validity, Verdict};
 use labrys_history::{Event, EventKind, History, Process};
 use labrys_nemesis::Plan;
 use labrys_seed::Seed;
@@ -74,5 +74,15 @@ pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'sta
         }
     }
     events.push(Observation::RunEnded.draft().at(events.len() as u64, now_ns));
-    check_run(&config, &History::new(events).unwrap(), Budget::unlimited()).unwrap()
+    let check = |events: &[Event]| {
+        check_run(&config, &History::new(events.to_vec()).unwrap(), Budget::unlimited()).unwrap()
+    };
+    let verdict = check(&events);
+    // `--fail-fast` relies on this.
+    if verdict.validity != Validity::Invalid {
+        for length in [events.len() / 7, events.len() / 2] {
+            assert_ne!(check(&events[..length]).validity, Validity::Invalid, "{length} events of {config:?}");
+        }
+    }
+    verdict
 }

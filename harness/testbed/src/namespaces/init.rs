@@ -88,7 +88,10 @@ fn set_up_namespaces(config: &InitConfig) -> Result<()> {
         let hint = "; in a container, parts of /proc must not be masked (docker: --security-opt systempaths=unconfined)";
         anyhow!("mounting /proc: {errno}{}", if errno == Errno::EPERM { hint } else { "" })
     })?;
-    mount_run(flags).context("mounting /run")?;
+    // The sandbox has a `/run` of its own, with the files of the run.
+    if !labrys_simulator::places::is_in_sandbox() {
+        mount_run(flags).context("mounting /run")?;
+    }
     mount_shared_memory(flags).context("mounting /dev/shm")?;
     crate::ip::set_loopback_up().context("bringing up the loopback device")
 }

@@ -39,7 +39,10 @@ pub(super) enum InitReport {
 pub(super) fn run(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     let arguments = arguments.unwrap_or_else(|| std::env::args_os().skip(1).collect());
     let privileged = super::is_privileged()?;
-    let marker = Marker { user_namespace: !privileged, outside: Namespaces::of_this_process()? };
+    let marker = Marker {
+        user_namespace: !privileged || labrys_simulator::places::is_in_sandbox(),
+        outside: Namespaces::of_this_process()?,
+    };
     let ignored = inodes::status_mask("SigIgn")?;
     reset_sigchld();
     // Block the signals before init exists. Init inherits the mask, so a signal that arrives early stays pending instead of being lost.

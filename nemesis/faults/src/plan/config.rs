@@ -13,7 +13,8 @@ pub struct PlanConfig {
     /// The fault kinds. Duplicates are ignored.
     pub kinds: Vec<FaultKind>,
     /// Mean length of the periods in which a kind is active (windows) and inactive (rests). Each length is uniform from 0.5 to 1.5 times
-    /// `interval_ms`. If `interval_ms` is 0 and `failover_ms` is not, each length is log-uniform from 0.1 to 10 times `failover_ms`.
+    /// `interval_ms`. If `interval_ms` is 0 and `failover_ms` is not, lengths are log-uniform from 0.1 to 10 times `failover_ms`,
+    /// except that every second fault is drawn to outlast a failover.
     pub interval_ms: u64,
     /// Typical time to elect a new leader; 0 if unknown.
     pub failover_ms: u64,

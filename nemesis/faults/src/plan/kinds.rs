@@ -33,7 +33,7 @@ enum Style {
     Brief,
     /// Each fault hits a minority, which is then [made to matter](sequences::exposed).
     Exposed,
-    /// The kind has one window, [at the end of the run](super::closing).
+    /// The kind comes [at the end of episodes](super::episodes).
     Final,
 }
 
@@ -116,12 +116,18 @@ impl FaultKind {
         Family::ALL.into_iter().find(|family| kinds_of(*family).iter().any(|kind| kind.name == self.name()))
     }
 
+    /// Returns whether a machine must support this family for it.
+    pub fn needs(&self, family: Family) -> bool {
+        // That kind drops only data packets, with a kernel module that network faults need too.
+        self.family() == Some(family) || family == Family::Network && self.name() == "membership-partitioned"
+    }
+
     /// Returns whether it generates several faults per window.
     pub(crate) fn is_sequence(&self) -> bool {
         matches!(self.spec.generate, Generate::Sequence(_)) || self.style == Style::Exposed
     }
 
-    /// Returns whether it comes only at the end of a run.
+    /// Returns whether it comes only at the end of episodes.
     pub fn is_final(&self) -> bool {
         self.style == Style::Final
     }

@@ -1,8 +1,8 @@
 //! The second layer: decides from a seed which faults happen and when. Targets stay symbolic, and everything here is pure.
 
 mod catalog;
-mod closing;
 mod config;
+mod episodes;
 mod generate;
 mod kinds;
 mod outage;

@@ -8,7 +8,7 @@ use super::kinds::FaultKind;
 /// Lower bound of intervals. No injector can apply and undo a fault in less time.
 pub const MINIMUM_INTERVAL_MS: u64 = 20;
 
-/// Mean number of log-uniform kinds that are active in an episode. In the simulator, two active kinds find as many defects as eight.
+/// Mean number of log-uniform kinds that are active in a turn. In the simulator, two active kinds find as many defects as eight.
 pub(super) const MEAN_ACTIVE_KINDS: u64 = 3;
 
 /// Typical length of a sequence, in failover times.
@@ -17,8 +17,11 @@ pub(super) const SEQUENCE_FAILOVERS: u64 = 6;
 /// Typical time for which a fault waits for its I/O point (a particular write, sync or rename), in failover times.
 const IO_POINT_FAILOVERS: u64 = 3;
 
-/// Length of an episode, in failover times. This is also the maximum length of a log-uniform fault.
-const EPISODE_FAILOVERS: u64 = 10;
+/// Typical length of a long fault, in failover times. Even the shortest outlasts an election timeout that is randomized up to twice that.
+const LONG_FAULT_FAILOVERS: u64 = 4;
+
+/// Length of a turn, in failover times. This is also the maximum length of a log-uniform fault.
+const TURN_FAILOVERS: u64 = 10;
 
 /// The distribution of a kind's windows and rests, in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -51,9 +54,10 @@ impl Timing {
         }
     }
 
-    /// Draws the length of a window. With log-uniform timing, two sorts of window are longer than usual:
+    /// Draws the length of a window. With log-uniform timing, three sorts of window are longer than usual:
     ///
     /// - a sequence, so that the cluster can react to each step;
+    /// - half of all others, so that they outlast the timeouts of the system;
     /// - a fault at an I/O point, which must last until a node reaches a rare point.
     pub fn draw_window(self, kind: &FaultKind, rng: &mut Rng) -> u64 {
         match self {
@@ -64,15 +68,16 @@ impl Timing {
             Timing::LogUniform(ms) if kind.waits_for_io_point() => {
                 uniform(ms.saturating_mul(IO_POINT_FAILOVERS), rng)
             }
+            Timing::LogUniform(ms) if rng.random() => uniform(ms.saturating_mul(LONG_FAULT_FAILOVERS), rng),
             times => times.draw(rng),
         }
     }
 
-    /// Returns whether the kind with this seed is active in the episode at `time_ms`. `kinds` is the number of selected kinds.
+    /// Returns whether the kind with this seed is active in the turn at `time_ms`. `kinds` is the number of selected kinds.
     pub fn has_turn(self, seed: Seed, kinds: usize, time_ms: u64) -> bool {
         let Timing::LogUniform(ms) = self else { return true };
-        let episode = time_ms / ms.saturating_mul(EPISODE_FAILOVERS);
-        seed.fork_index(episode).rng().random_range(0..kinds as u64) < MEAN_ACTIVE_KINDS
+        let turn = time_ms / ms.saturating_mul(TURN_FAILOVERS);
+        seed.fork_index(turn).rng().random_range(0..kinds as u64) < MEAN_ACTIVE_KINDS
     }
 }
 

@@ -12,16 +12,17 @@ use rustix::io::Errno;
 
 use super::arguments::Fd;
 use super::call::{Call, Descriptor, Failure, Measurement, Outcome, Step, is_error};
+use super::deleted::DeletedFiles;
 use super::stamps::{Stamps, timespec};
 use super::{interfaces, requests};
 use crate::control::PREFIX;
 use crate::device::Notice;
-use crate::places;
 use crate::tracer::clock::{MICROSECOND, SECOND, Scale};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::sandbox::REPLACED;
 use crate::tracer::sys::{self, Readable};
-use crate::tracer::world::Wait;
+use crate::tracer::world::{Wait, identity};
+use crate::{Config, places};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum FileSystem {
@@ -39,6 +40,10 @@ pub struct Files {
     devices: BTreeMap<u64, u64>,
     /// The virtual inode numbers of the run's files, and of the real machine's.
     inodes: [BTreeMap<(u64, u64), u64>; 2],
+    /// `None` with the seeds that reuse no inode numbers.
+    pub deleted: Option<DeletedFiles>,
+    /// The file that the running thread's call creates, if it may get the number of a deleted one.
+    creating: Option<PathBuf>,
     cookies: BTreeMap<u32, u32>,
     file_systems: BTreeMap<u64, FileSystem>,
     /// The paths in the replaced directories that lead to files of the real machine.
@@ -48,10 +53,10 @@ pub struct Files {
 }
 
 impl Files {
-    pub fn new(started: std::time::SystemTime, visible: &[PathBuf]) -> Files {
+    pub fn new(started: std::time::SystemTime, config: &Config) -> Files {
         let device_of = |path: &Path| Some(rustix::fs::stat(path).ok()?.st_dev);
         let views =
-            visible.iter().filter(|path| !REPLACED.iter().any(|top| Path::new(top).starts_with(path)));
+            config.visible.iter().filter(|path| !REPLACED.iter().any(|top| Path::new(top).starts_with(path)));
         let views = Vec::from_iter(views.cloned().chain([places::MOVED.into(), places::HERE.into()]));
         let of_machine = views.iter().map(PathBuf::as_path).chain(["/", "/usr", "/etc"].map(Path::new));
         let mut file_systems =
@@ -67,6 +72,8 @@ impl Files {
             stamps: Stamps::new(started),
             devices: BTreeMap::new(),
             inodes: Default::default(),
+            deleted: config.seed.fork("inodes").rng().random::<bool>().then(DeletedFiles::default),
+            creating: None,
             cookies: BTreeMap::new(),
             file_systems,
             views,
@@ -102,6 +109,25 @@ impl Files {
         let inodes = &mut self.inodes[usize::from(self.is_machine(device))];
         let next = inodes.len() as u64 + 1000;
         *inodes.entry((device, inode)).or_insert(next)
+    }
+
+    /// Notes that the current call creates a file. [`Files::settle_creation`] must follow the call.
+    pub fn expect_creation(&mut self, path: &Path) {
+        if self.deleted.as_mut().is_some_and(DeletedFiles::update) {
+            self.creating = Some(path.to_owned());
+        }
+    }
+
+    /// Gives the new file the number of a deleted one.
+    pub fn settle_creation(&mut self) {
+        if let Some(new @ (device, _)) = self.creating.take().and_then(|path| identity(path).ok())
+            && let [inodes, _] = &mut self.inodes
+            && !inodes.contains_key(&new)
+            && let Some(old) = self.deleted.as_mut().and_then(|deleted| deleted.take(device))
+            && let Some(number) = inodes.remove(&old)
+        {
+            inodes.insert(new, number);
+        }
     }
 
     /// Returns the user or group of a file. Those of the real machine belong to root, whoever runs Labrys. The kernel would show the files
@@ -344,10 +370,12 @@ fn virtual_target(call: &mut Call<'_>, named: Named, target: &str) -> Option<Str
     Some(format!("{kind}:[{}]", call.files.inode(device, inode)))
 }
 
-/// Lets a sync take between 0.3 and 3 ms, and returns `None` when they have passed. As in Linux, signals do not interrupt it.
-fn wait_for_disk(call: &mut Call<'_>) -> Option<Step> {
+/// Lets a sync take between 0.3 and 3 ms, and about `added_us` more. Returns `None` when that has passed. As in Linux, signals do not
+/// interrupt it.
+fn wait_for_disk(call: &mut Call<'_>, added_us: i64) -> Option<Step> {
     if call.pending.is_first_attempt {
-        let latency_us = call.world.machine_of(call.tid).disk.random_range(300..3_000);
+        let latency_us =
+            call.world.machine_of(call.tid).disk.random_range(300 + added_us / 2..3_000 + added_us * 3 / 2);
         call.time_out_after(Some(latency_us * MICROSECOND));
     }
     (!call.has_timed_out()).then(|| Step::Block(Wait { deadline: call.pending.deadline, ..Wait::default() }))
@@ -356,7 +384,10 @@ fn wait_for_disk(call: &mut Call<'_>) -> Option<Step> {
 pub fn fsync(call: &mut Call<'_>, fd: Fd) -> Outcome {
     let file = call.descriptor(fd)?;
     call.record_on(&file, None);
-    Ok(wait_for_disk(call).unwrap_or(Step::Pass))
+    // After a crash, a database may sync each of its thousand files once. They have no new data, so even a slow disk does that quickly.
+    let is_first = call.world.process_of(call.tid).synced.insert((file.file_system, file.inode));
+    let added_us = if is_first { 0 } else { call.world.sync_latency_us };
+    Ok(wait_for_disk(call, added_us).unwrap_or(Step::Pass))
 }
 
 pub fn sync(call: &mut Call<'_>) -> Outcome {
@@ -375,7 +406,7 @@ pub fn syncfs(call: &mut Call<'_>, fd: Fd) -> Outcome {
 
 /// The kernel would write back the real machine's disks.
 fn sync_devices(call: &mut Call<'_>, file_system: Option<u64>) -> Outcome {
-    if let Some(step) = wait_for_disk(call) {
+    if let Some(step) = wait_for_disk(call, call.world.sync_latency_us) {
         return Ok(step);
     }
     let synced = call.world.notify_devices(Notice::Sync { thread: call.tid.cast_unsigned(), file_system });

@@ -6,6 +6,7 @@
 mod arguments;
 mod asynchronous;
 mod call;
+mod deleted;
 mod effects;
 mod files;
 mod futex;

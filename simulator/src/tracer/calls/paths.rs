@@ -61,8 +61,21 @@ fn change_names(call: &mut Call<'_>, names: &[Named]) -> Outcome {
         call.hash(path.as_os_str().as_encoded_bytes());
         expect_change(call, path);
     }
+    paths.last().inspect(|path| expect_deletion(call, path));
     call.record_on_names(&paths);
     Ok(Step::Pass)
+}
+
+fn expect_deletion(call: &mut Call<'_>, path: &Path) {
+    if call.files.deleted.is_some()
+        && call.world.is_on_node(call.tid)
+        && let Ok(file) = handle(call, path)
+        && file.kind == FileType::RegularFile
+        && let Some(deleted) = &mut call.files.deleted
+        && deleted.watch(&file.link(), (file.file_system, file.inode)).is_err()
+    {
+        call.note_missing("the reuse of inode numbers, for lack of inotify watches on this machine");
+    }
 }
 
 pub fn change_file(call: &mut Call<'_>, path: Address) -> Outcome {
@@ -151,6 +164,9 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
     let Ok(file) = handle(call, &path) else {
         if flags & libc::O_CREAT != 0 {
             expect_change(call, &path);
+            if call.world.is_on_node(call.tid) {
+                call.files.expect_creation(&path);
+            }
             call.record_on_names(&[&path]);
         }
         return Ok(Step::Pass);

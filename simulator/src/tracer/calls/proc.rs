@@ -2,13 +2,14 @@
 
 use std::net::{SocketAddr, SocketAddrV4};
 
+use labrys_seed::Seed;
 use rand::Rng as _;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use super::call::{Call, Descriptor, Measurement, Outcome, Step};
 use super::system::{FREE_MEMORY_BYTES, MEMORY_BYTES, RELEASE, RESIDENT_BYTES, ticks};
-use crate::tracer::clock::{SECOND, Scale, UPTIME_NS};
+use crate::tracer::clock::{SECOND, Scale, first_uptime_ns};
 use crate::tracer::memory::Buffer;
 use crate::tracer::sys::Tid;
 use crate::tracer::vdso::{self, PAGE_BYTES};
@@ -93,7 +94,12 @@ fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<O
             }
             of_process(call, pid.parse().map_err(|_| Errno::SRCH)?, name, path)
         }
-        ["sys", "kernel", "random", "boot_id"] => Ok(Some(uuid(call.machine.to_bits().into()))),
+        ["sys", "kernel", "random", "boot_id"] => Ok(Some(uuid(
+            Seed(call.world.epoch_ns.cast_unsigned())
+                .fork_index(call.machine.to_bits().into())
+                .rng()
+                .random(),
+        ))),
         ["sys", "kernel", "random", "uuid"] => {
             Ok(Some(uuid(call.world.thread(call.tid).random.bytes.random())))
         }
@@ -139,7 +145,10 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
         "stat" => {
             let times = format!("0 0 0 {} 0 0 0 0 0 0", ticks(uptime_ns));
             let cpus = String::from_iter((0..call.world.processors).map(|cpu| format!("cpu{cpu} {times}\n")));
-            format!("cpu  {times}\n{cpus}ctxt 0\nbtime {}\n", (call.world.epoch_ns - UPTIME_NS) / SECOND)
+            format!(
+                "cpu  {times}\n{cpus}ctxt 0\nbtime {}\n",
+                (call.world.epoch_ns - first_uptime_ns(call.world.epoch_ns)) / SECOND
+            )
         }
         "cpuinfo" => processors(call.world.processors, &call.world.processor.flags()),
         "cgroups" => "#subsys_name\thierarchy\tnum_cgroups\tenabled\n".to_owned(),
@@ -236,9 +245,12 @@ fn stat(call: &Call<'_>, tid: Tid, real: &str) -> Option<String> {
         6 => process.map_or(0, |process| process.session).to_string(),
         20 | 23 | 25..=28 | 45..=52 if process.is_some() => real.to_owned(),
         14 => process.map_or(0, |process| ticks(process.cpu_ns)).to_string(),
-        22 => {
-            call.world.started_ns.get(&tid).map_or(0, |started_ns| ticks(UPTIME_NS + started_ns)).to_string()
-        }
+        22 => call
+            .world
+            .started_ns
+            .get(&tid)
+            .map_or(0, |started_ns| ticks(first_uptime_ns(call.world.epoch_ns) + started_ns))
+            .to_string(),
         24 => (RESIDENT_BYTES / PAGE_BYTES).to_string(),
         _ => "0".to_owned(),
     };

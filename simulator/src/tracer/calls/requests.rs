@@ -85,6 +85,12 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             let started = world.devices.start(&command, &output);
             started.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
         }
+        Request::SetLatency { link_us, sync_us } => {
+            let nodes = world.machines.keys().copied().filter(|&machine| machine != world.controller.0);
+            world.network.links.set_latency(nodes.collect(), link_us.into());
+            world.sync_latency_us = sync_us.into();
+        }
+        Request::AskReferee => return Ok(world.mirror.ask_referee().map_err(|_| Errno::IO)?.into()),
         Request::Journal(file) => world.messages.journal = file,
         Request::Prelude => world.prelude_ns = Some(now_ns),
         Request::Origin => world.origin_ns = Some(now_ns),

@@ -46,6 +46,12 @@ fn classify(call: &mut Call<'_>) -> Result<Role, Failure> {
             let mut calls = call.world.threads.values().filter_map(|thread| thread.call.as_ref());
             !calls.any(|other| matches!(other.futex, Queued::Waiting { address, .. } if address == first))
         }
+        // A test's exit can cut off a thread that was about to fail.
+        exit_group => {
+            !(call.world.is_slow_from_the_start
+                && call.world.is_on_node(call.tid)
+                && call.world.threads_of(call.process).len() > 1)
+        }
         uname | rt_sigaction | setrlimit | prlimit64 => true,
         _ => false,
     };

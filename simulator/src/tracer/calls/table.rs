@@ -163,7 +163,7 @@ pub fn treatment(call: Sysno) -> Treatment {
         rt_sigtimedwait => emulated!(signals::sigtimedwait),
 
         // Processes. The tracer sees new threads and programs as ptrace events.
-        fork | vfork | execve | execveat | exit_group | set_tid_address | set_robust_list | get_robust_list | arch_prctl
+        fork | vfork | execve | execveat | set_tid_address | set_robust_list | get_robust_list | arch_prctl
         | getpid | getppid | gettid | getpgid | getpgrp | setpgid | pidfd_open | getuid | geteuid
         | getgid | getegid | getresuid | getresgid | getgroups | setuid | setgid | setreuid | setregid | setresuid
         | setresgid | setfsuid | setfsgid | setgroups | capget | capset | getrlimit | sethostname | mount | umount2 | chroot | pivot_root => Deterministic,
@@ -172,6 +172,7 @@ pub fn treatment(call: Sysno) -> Treatment {
         prlimit64 => emulated!(system::prlimit),
         setsid => emulated!(processes::setsid),
         getsid => emulated!(processes::getsid),
+        exit_group => Emulated(|_| Ok(Step::Pass)),
         exit => emulated!(processes::exit),
         wait4 => emulated!(processes::wait4),
         waitid => emulated!(processes::waitid),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::ops::Range;
 
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
@@ -58,6 +59,9 @@ pub struct Links {
     pub rules: BTreeMap<String, Rule>,
     /// The links on which anything has been sent, with the bytes of data.
     pub used: BTreeMap<Link, u64>,
+    /// The nodes, and what is added to the latency between them.
+    nodes: Vec<Ipv4Addr>,
+    added_us: u64,
     seed: Seed,
     /// Each link has its own random numbers, so that traffic on one does not change the latencies on another.
     random: BTreeMap<Link, Rng>,
@@ -65,13 +69,34 @@ pub struct Links {
 
 impl Links {
     pub fn new(seed: Seed) -> Links {
-        Links { rules: BTreeMap::new(), used: BTreeMap::new(), seed, random: BTreeMap::new() }
+        Links {
+            rules: BTreeMap::new(),
+            used: BTreeMap::new(),
+            nodes: Vec::new(),
+            added_us: 0,
+            seed,
+            random: BTreeMap::new(),
+        }
     }
 
     /// Takes all further random numbers from `seed`.
     pub fn reseed(&mut self, seed: Seed) {
         self.seed = seed;
         self.random.clear();
+    }
+
+    pub fn set_latency(&mut self, nodes: Vec<Ipv4Addr>, added_us: u64) {
+        self.nodes = nodes;
+        self.added_us = added_us;
+    }
+
+    /// Returns the latencies of a link that no rule impairs.
+    fn usual_latency_us(&self, (from, to): Link) -> Range<u64> {
+        if from == to {
+            return 5..50;
+        }
+        let added_us = if self.nodes.contains(&from) && self.nodes.contains(&to) { self.added_us } else { 0 };
+        50 + added_us / 2..500 + added_us * 3 / 2
     }
 
     /// Returns whether a cut holds a segment back.
@@ -86,8 +111,9 @@ impl Links {
     /// Counts a TCP segment with so many bytes of data. Returns its latency, or `None` if it resets its connection.
     pub fn send(&mut self, link: Link, bytes: usize, now_ns: i64) -> Option<i64> {
         *self.used.entry(link).or_default() += bytes as u64;
+        let usual_us = self.usual_latency_us(link);
         let random = stream(&mut self.random, self.seed, link);
-        let mut latency_us = usual_latency_us(link, random);
+        let mut latency_us = random.random_range(usual_us);
         for rule in self.rules.values_mut().filter(|rule| rule.covers(link)) {
             match rule.impairment {
                 Impairment::Cut => rule.affected += 1,
@@ -112,6 +138,7 @@ impl Links {
     /// Counts a datagram. Returns the latency of each copy that arrives.
     pub fn send_datagram(&mut self, link: Link, bytes: usize, now_ns: i64) -> Vec<i64> {
         *self.used.entry(link).or_default() += bytes as u64;
+        let usual_us = self.usual_latency_us(link);
         let random = stream(&mut self.random, self.seed, link);
         let (mut extra_us, mut copies) = (0_u64, 1);
         for rule in self.rules.values_mut().filter(|rule| rule.covers(link)) {
@@ -125,7 +152,9 @@ impl Links {
             }
             rule.affected += i64::from(before != (extra_us, copies));
         }
-        (0..copies).map(|_| nanoseconds(usual_latency_us(link, random).saturating_add(extra_us))).collect()
+        (0..copies)
+            .map(|_| nanoseconds(random.random_range(usual_us.clone()).saturating_add(extra_us)))
+            .collect()
     }
 
     /// Returns how many of these bytes arrive before the rest. Bytes beyond the first packet may come later, and be read on their own.
@@ -143,10 +172,6 @@ impl Links {
 /// Returns the maximum segment size: the MTU of Ethernet or of `lo`, less the headers.
 pub fn packet_bytes((from, to): Link) -> usize {
     if from == to { 65_483 } else { 1_448 }
-}
-
-fn usual_latency_us((from, to): Link, random: &mut Rng) -> u64 {
-    random.random_range(if from == to { 5..50 } else { 50..500 })
 }
 
 fn happens(permille: u16, random: &mut Rng) -> bool {

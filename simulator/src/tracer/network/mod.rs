@@ -154,7 +154,7 @@ impl Network {
             last_serial: 0,
             activity: epoll::create(epoll::CreateFlags::CLOEXEC)?,
             switch,
-            ports: Ports::default(),
+            ports: Ports::new(seed.fork("ports")),
             scratch: vec![0; SCRATCH_BYTES],
         })
     }

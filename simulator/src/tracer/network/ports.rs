@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::BorrowedFd;
 
+use labrys_seed::Seed;
+use rand::Rng as _;
 use rustix::io::{Errno, Result};
 use rustix::net::{self, SocketAddrUnix};
 
@@ -23,16 +25,21 @@ pub const IPV6_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
 /// A protocol on a machine, which has its own ports.
 type Space = (Protocol, Ipv4Addr);
 
-#[derive(Default)]
 pub struct Ports {
+    seed: Seed,
     last_ephemeral: BTreeMap<Ipv4Addr, u16>,
     /// The most sockets that have shared an address at once (`SO_REUSEPORT`). They have the slots from 1 on, and any other socket has 0.
     sharers: BTreeMap<(Space, SocketAddrV4), usize>,
 }
 
 impl Ports {
+    pub fn new(seed: Seed) -> Ports {
+        Ports { seed, last_ephemeral: BTreeMap::new(), sharers: BTreeMap::new() }
+    }
+
     pub fn next_ephemeral(&mut self, machine: Ipv4Addr) -> u16 {
-        let port = self.last_ephemeral.entry(machine).or_insert(EPHEMERAL_PORTS.start);
+        let first = || self.seed.fork_index(machine.to_bits().into()).rng().random_range(EPHEMERAL_PORTS);
+        let port = self.last_ephemeral.entry(machine).or_insert_with(first);
         *port = if *port + 1 == EPHEMERAL_PORTS.end { EPHEMERAL_PORTS.start } else { *port + 1 };
         *port
     }

@@ -1,42 +1,190 @@
-//! Lists the functions of a running executable, from its symbols or from the table that each Go program has.
+//! Lists the functions of a process, from the symbols of its files or from the table that each Go program has.
 
+use std::collections::BTreeMap;
 use std::fs::File;
+use std::ops::Range;
+use std::os::fd::AsRawFd as _;
+use std::path::Path;
 
-use object::{Object, ObjectSection, ObjectSymbol, ReadCache, SymbolKind};
+use object::{Object, ObjectSection, ObjectSymbol, ReadCache, ReadRef as _, SymbolKind};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::tracer::memory::Address;
+use super::patches::BREAKPOINT;
+use crate::tracer::memory::{Address, Memory};
+use crate::tracer::sandbox::open_in_root;
 use crate::tracer::sys::{Readable, Tid};
+
+/// Parts of the paths of libraries that get no breakpoints. Most are a runtime's, and those for cryptography may checksum their code.
+const SPARED_LIBRARIES: [&str; 10] = [
+    "/usr/lib",
+    "-linux-gnu/",
+    "/lib-dynload/",
+    "/ld-",
+    "/libc.",
+    "/libgcc",
+    "/libstdc++",
+    "san.so",
+    "crypto",
+    "fips",
+];
+
+/// A file's code is recognized by so many bytes from its middle. The start is the same in most libraries.
+const EXCERPT_BYTES: u64 = 64;
 
 /// How the names in Go's standard library and tools begin. They are most of each program, and seldom where its bug is.
 const GO_PACKAGES: &str = "archive bufio bytes cmd cmp compress container context crypto database debug embed encoding \
     errors expvar flag fmt go hash html image index internal io iter log maps math mime net os path plugin reflect \
     regexp runtime slices sort strconv strings sync syscall testing text time type unicode unique vendor weak";
 
+#[derive(Clone, Copy)]
 pub struct Function {
     pub name_hash: u64,
     pub address: Address,
     pub bytes: u64,
 }
 
-/// Returns functions that do not overlap, in the order of their addresses in the thread's memory.
-pub fn of_process(tid: Tid) -> Option<Vec<Function>> {
-    let cache = ReadCache::new(File::open(format!("/proc/{tid}/exe")).ok()?);
-    let file = object::File::parse(&cache).ok()?;
-    let text = file.section_by_name(".text")?;
-    let text = text.address()..text.address().checked_add(text.size())?;
-    let mut functions = match file.section_by_name(".gopclntab") {
-        Some(table) => of_go(table.data().ok()?, start_of_go(&file))?,
-        // V8 runs copies of these functions. Its races are in generated code anyway.
-        None if file.symbol_by_name("Builtins_JSEntry").is_some() => return None,
-        None => file.symbols().filter_map(|symbol| of_symbol(&symbol)).collect(),
-    };
-    functions.retain(|it| text.contains(&it.address) && it.bytes <= text.end - it.address);
-    functions.sort_by_key(|it| it.address);
-    functions.dedup_by(|later, earlier| later.address < earlier.address + earlier.bytes);
-    let moved_bytes = entry_point(tid)?.wrapping_sub(file.entry());
-    functions.iter_mut().for_each(|it| it.address = it.address.wrapping_add(moved_bytes));
-    Some(functions)
+/// How much of a program's logic is in the functions that are listed.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Coverage {
+    #[default]
+    Whole,
+    /// It is Python, or its executable has no symbols.
+    OnlyLibraries,
+    /// It generates its code, as Java and Node.js do.
+    Nothing,
+}
+
+/// The code of a process.
+#[derive(Default)]
+pub struct Code {
+    /// In the order of their addresses. They do not overlap.
+    pub functions: Vec<Function>,
+    pub coverage: Coverage,
+    excerpts: Vec<(Address, Vec<u8>)>,
+}
+
+impl Code {
+    /// Returns `false` once the process has unloaded one of the libraries.
+    pub fn is_loaded(&self, tid: Tid) -> bool {
+        self.excerpts.iter().all(|(address, excerpt)| has_code(tid, *address, excerpt))
+    }
+}
+
+fn has_code(tid: Tid, address: Address, expected: &[u8]) -> bool {
+    Memory(tid).read(address, expected.len() as u64).is_ok_and(|found| {
+        found.iter().zip(expected).all(|(found, expected)| found == expected || *found == BREAKPOINT)
+    })
+}
+
+/// The executables and libraries of a run, by device and inode. Each is read once.
+#[derive(Default)]
+pub struct Modules(BTreeMap<String, Option<Module>>);
+
+impl Modules {
+    pub fn code_of(&mut self, tid: Tid) -> Code {
+        let mut code = Code::default();
+        let executable = std::fs::read_link(format!("/proc/{tid}/exe")).unwrap_or_default();
+        let maps = std::fs::read_to_string(format!("/proc/{tid}/maps")).unwrap_or_default();
+        for mapping in maps.lines().filter_map(Mapping::of_code) {
+            let is_executable = executable == Path::new(mapping.path);
+            if mapping.path.ends_with("/libjvm.so") || mapping.path.contains("/libnode.so") {
+                code.coverage = Coverage::Nothing;
+            } else if is_executable || !SPARED_LIBRARIES.iter().any(|part| mapping.path.contains(part)) {
+                let module =
+                    self.0.entry(mapping.file.clone()).or_insert_with(|| Module::read(tid, mapping.path));
+                let is_added = module.as_ref().is_some_and(|module| module.add_to(&mut code, tid, &mapping));
+                if is_executable && !is_added {
+                    code.coverage = code.coverage.max(Coverage::OnlyLibraries);
+                }
+            }
+        }
+        code
+    }
+}
+
+struct Mapping<'a> {
+    addresses: Range<Address>,
+    offset: u64,
+    /// The device and the inode.
+    file: String,
+    path: &'a str,
+}
+
+impl Mapping<'_> {
+    /// Parses a line of proc_pid_maps(5), if it maps a file's code.
+    fn of_code(line: &str) -> Option<Mapping<'_>> {
+        let [range, "r-xp", offset, device, inode, path] = Vec::from_iter(line.splitn(6, ' '))[..] else {
+            return None;
+        };
+        let number = |digits| u64::from_str_radix(digits, 16).ok();
+        let (start, end) = range.split_once('-')?;
+        Some(Mapping {
+            addresses: number(start)?..number(end)?,
+            offset: number(offset)?,
+            file: format!("{device} {inode}"),
+            path: path.trim_start(),
+        })
+    }
+}
+
+/// An executable or a library.
+struct Module {
+    /// Their addresses count from the start of the section `.text`.
+    functions: Vec<Function>,
+    coverage: Coverage,
+    /// Where that section is in the file.
+    offset: u64,
+    bytes: u64,
+    excerpt: Vec<u8>,
+}
+
+impl Module {
+    fn read(tid: Tid, path: &str) -> Option<Module> {
+        let handle = open_in_root(format!("/proc/{tid}/root").as_ref(), path.as_ref()).ok()?;
+        let path = format!("/proc/self/fd/{}", handle.as_raw_fd());
+        if !Path::new(&path).is_file() {
+            return None;
+        }
+        let cache = ReadCache::new(File::open(path).ok()?);
+        let file = object::File::parse(&cache).ok()?;
+        let text = file.section_by_name(".text")?;
+        let (offset, bytes) = text.file_range()?;
+        let text = text.address()..text.address().checked_add(bytes)?;
+        let mut functions = match file.section_by_name(".gopclntab") {
+            Some(table) => of_go(table.data().ok()?, start_of_go(&file))?,
+            None => file.symbols().filter_map(|symbol| of_symbol(&symbol)).collect(),
+        };
+        functions.retain(|it| text.contains(&it.address) && it.bytes <= text.end - it.address);
+        functions.sort_by_key(|it| it.address);
+        functions.dedup_by(|later, earlier| later.address < earlier.address + earlier.bytes);
+        functions.iter_mut().for_each(|it| it.address -= text.start);
+        let coverage = if file.symbol_by_name("Builtins_JSEntry").is_some() {
+            Coverage::Nothing
+        } else if file.symbol_by_name("_PyEval_EvalFrameDefault").is_some_and(|it| it.is_definition()) {
+            Coverage::OnlyLibraries
+        } else {
+            Coverage::Whole
+        };
+        let excerpt =
+            cache.read_bytes_at(offset.checked_add(bytes / 2)?, EXCERPT_BYTES.min(bytes / 2)).ok()?.to_vec();
+        Some(Module { functions, coverage, offset, bytes, excerpt })
+    }
+
+    /// Returns whether it has added any functions.
+    fn add_to(&self, code: &mut Code, tid: Tid, mapping: &Mapping<'_>) -> bool {
+        code.coverage = code.coverage.max(self.coverage);
+        let start = mapping.addresses.start.wrapping_add(self.offset.wrapping_sub(mapping.offset));
+        let is_mapped = mapping.addresses.contains(&start)
+            && self.bytes <= mapping.addresses.end - start
+            && has_code(tid, start + self.bytes / 2, &self.excerpt);
+        if !is_mapped || self.coverage != Coverage::Whole || self.functions.is_empty() {
+            return false;
+        }
+        code.functions
+            .extend(self.functions.iter().map(|it| Function { address: start + it.address, ..*it }));
+        code.excerpts.push((start + self.bytes / 2, self.excerpt.clone()));
+        true
+    }
 }
 
 fn of_symbol<'a>(symbol: &impl ObjectSymbol<'a>) -> Option<Function> {
@@ -48,13 +196,6 @@ fn of_symbol<'a>(symbol: &impl ObjectSymbol<'a>) -> Option<Function> {
         address: symbol.address(),
         bytes: symbol.size(),
     })
-}
-
-/// See getauxval(3).
-fn entry_point(tid: Tid) -> Option<Address> {
-    let vector = std::fs::read(format!("/proc/{tid}/auxv")).ok()?;
-    let entry = vector.chunks_exact(16).find(|entry| u64::from_bytes(entry) == Some(libc::AT_ENTRY))?;
-    u64::from_bytes(&entry[8..])
 }
 
 /// Returns where the functions in Go begin, if that is certain. Since Go 1.26, their table does not say.

@@ -25,6 +25,23 @@ pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
     all.iter().filter(|it| may_race(it, has_frame_pointer)).map(Instruction::ip).collect()
 }
 
+/// Returns whether four bytes are how compilers usually begin a function. That saves decoding all of a large program.
+pub fn is_prologue(start: &[u8]) -> bool {
+    const PROLOGUES: [&[u8]; 10] = [
+        b"\xf3\x0f\x1e\xfa", // endbr64
+        b"\x55\x48\x89\xe5", // push rbp; mov rbp, rsp
+        b"\x55\x41\x57",     // push rbp; push r15
+        b"\x41\x57\x41\x56", // push r15; push r14
+        b"\x48\x83\xec",     // sub rsp, a byte
+        b"\x48\x81\xec",     // sub rsp, four bytes
+        b"\x49\x3b\x66\x10", // Go checks its stack for a small frame,
+        b"\x4c\x8d\x64\x24", // for a medium one,
+        b"\x4c\x8d\xa4\x24", // for a large one,
+        b"\x64\x48\x8b\x0c", // and as it did before version 1.17.
+    ];
+    PROLOGUES.iter().any(|prologue| start.starts_with(prologue))
+}
+
 fn may_race(instruction: &Instruction, has_frame_pointer: bool) -> bool {
     let base = instruction.memory_base();
     let is_private = base == Register::RSP

@@ -1,151 +1,125 @@
-//! [`RacePoints`]: software breakpoints at which the threads of a lone command stall.
+//! [`RacePoints`]: software breakpoints at which threads stall between their calls.
 //!
-//! A test passes most of its code only a few times, so the breakpoints must be there before it does. They come from the executable
-//! itself, when the process creates its first thread. The seed chooses a share of the instructions that may race, and gives each a scale
-//! of delay. Each thread that comes there waits for a random part of that. See TSVD (Li et al., SOSP 2019).
-//!
-//! A choice follows from the name of a function and a position in it, so a change to one function moves no point in another.
+//! The places come from the program's files: `functions` lists the functions, and `instructions` finds what may race in each. `fixed`
+//! chooses among them for a lone command, and `sampled` for a server.
 
+mod fixed;
 mod functions;
 mod instructions;
+mod patches;
+mod sampled;
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::rc::Rc;
 
 use labrys_seed::Seed;
-use rand::Rng;
+use rand::Rng as _;
 use rustix::io::Result;
 
-use super::clock::{MICROSECOND, MILLISECOND};
-use super::memory::{Address, Memory};
+use self::fixed::FixedPoints;
+pub use self::functions::Modules;
+use self::functions::{Code, Coverage};
+use self::patches::Patches;
+use self::sampled::SampledPoints;
+use super::memory::Address;
 use super::random::Lots;
-use super::sys::{self, Tid};
+use super::sys::{Readable as _, Tid};
 
-/// The instruction `int3`.
-const BREAKPOINT: u8 = 0xcc;
-
-/// A seed arms one instruction in so many. Many points shuffle a small test. Few leave time for the later tests of a suite.
-const ARMED_ONE_IN: [u32; 4] = [1, 4, 16, 64];
-
-/// A point's scale is this, doubled up to so many times: from the time of a few calls to 20 ms, which outlasts a short sleep.
-const MIN_SCALE_NS: i64 = 20 * MICROSECOND;
-const MAX_DOUBLINGS: u32 = 10;
-
-/// Of a larger program, a seed takes about this much. It bounds the time for decoding and patching.
-const MAX_CODE_BYTES: u64 = 128 << 10;
-
-/// A point is removed after so many hits, so that a hot loop runs at full speed. A stall takes two.
-const MAX_HITS: u32 = 200;
-
-/// The virtual time during which any thread of a process stalls. It is less than the second that tests often wait for a result.
-const MAX_STALLED_NS: i64 = 400 * MILLISECOND;
-
+/// Where the breakpoints of a process come from. Its forks inherit this.
 #[derive(Clone)]
-struct Point {
-    /// The byte that the breakpoint replaces.
-    original: u8,
-    scale_ns: i64,
-    hits: u32,
+pub enum Places {
+    /// It has not needed any yet.
+    Unknown,
+    /// Its files do not say enough, so it gets [surveys](super::slow_points).
+    Surveyed,
+    Listed(Rc<RefCell<RacePoints>>),
 }
 
-/// The points of one process. A child of `fork` has a copy, as it has of the code.
-#[derive(Clone, Default)]
+impl Places {
+    /// Decides for the process of a stopped thread.
+    pub fn find(tid: Tid, code: Code, is_lone_command: bool, seed: Seed) -> Places {
+        let is_listed = match code.coverage {
+            Coverage::Whole => true,
+            // A survey cannot step through breakpoints, so a seed has one or the other.
+            Coverage::OnlyLibraries => Lots(seed.fork("libraries")).random(),
+            Coverage::Nothing => false,
+        };
+        if !is_listed || code.functions.is_empty() {
+            return Places::Surveyed;
+        }
+        let mut patches = Patches::default();
+        let choice = if is_lone_command {
+            Choice::Fixed(FixedPoints::arm(tid, &code.functions, &mut patches, seed))
+        } else {
+            Choice::Sampled(SampledPoints::new(code, Lots(seed.fork_index(tid as u64))))
+        };
+        Places::Listed(Rc::new(RefCell::new(RacePoints { patches, choice })))
+    }
+
+    pub fn race_points(&self) -> Option<Rc<RefCell<RacePoints>>> {
+        match self {
+            Places::Listed(points) => Some(Rc::clone(points)),
+            Places::Unknown | Places::Surveyed => None,
+        }
+    }
+}
+
 pub struct RacePoints {
-    points: BTreeMap<Address, Point>,
-    /// The point at which a thread has stalled, until it has gone past that.
-    waiting: BTreeMap<Tid, Address>,
-    stalled_ns: i64,
-    /// The true time at which the last stall ends.
-    stalled_until_ns: i64,
+    pub patches: Patches,
+    choice: Choice,
+}
+
+enum Choice {
+    Fixed(FixedPoints),
+    Sampled(SampledPoints),
 }
 
 /// What a thread does at a point.
 pub enum Passage {
     /// It waits for so many nanoseconds, and then hits the point again.
     Stall(i64),
-    /// It executes the original instruction, after which the point must be [restored](RacePoints::restore).
+    /// It executes the original instruction, after which the breakpoint must be set again.
     Step,
+    /// The point is gone. The thread stalls before the instruction with these first bytes, if its node can afford that.
+    MayStall { code: u64 },
     /// It goes on, since the point is gone.
     Free,
 }
 
 impl RacePoints {
-    /// Sets the points in the process of a stopped thread. There are none if its executable does not name its functions.
-    pub fn arm(tid: Tid, seed: Seed) -> RacePoints {
-        let mut armed = RacePoints::default();
-        let one_in = ARMED_ONE_IN[Lots(seed).random_range(0..ARMED_ONE_IN.len())];
-        let functions = functions::of_process(tid).unwrap_or_default();
-        let code_bytes: u64 = functions.iter().map(|function| function.bytes).sum();
-        for function in functions {
-            let mut random = Lots(seed.fork_index(function.name_hash));
-            if random.random::<f64>() * code_bytes as f64 > MAX_CODE_BYTES as f64 {
-                continue;
-            }
-            let code = Memory(tid).read(function.address, function.bytes).unwrap_or_default();
-            for address in instructions::that_may_race(&code, function.address) {
-                let scale_ns = MIN_SCALE_NS << random.random_range(0..=MAX_DOUBLINGS);
-                if random.random_ratio(1, one_in)
-                    && let Ok(original) = replace(tid, address, BREAKPOINT)
-                {
-                    armed.points.insert(address, Point { original, scale_ns, hits: 0 });
-                }
-            }
+    /// Replaces the points that a server has used up.
+    pub fn renew(&mut self, tid: Tid, now_ns: i64) {
+        if let Choice::Sampled(points) = &mut self.choice {
+            points.renew(tid, &mut self.patches, now_ns);
         }
-        armed
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.points.is_empty()
     }
 
     /// Decides about a thread that has executed a breakpoint at `address`. Returns `None` if that is the program's own.
-    pub fn hit(
-        &mut self,
-        tid: Tid,
-        address: Address,
-        now_ns: i64,
-        mut random: Lots,
-    ) -> Result<Option<Passage>> {
-        let Some(point) = self.points.get_mut(&address) else { return Ok(None) };
-        point.hits += 1;
-        let is_spent = point.hits > MAX_HITS || self.stalled_ns > MAX_STALLED_NS;
-        if is_spent || self.waiting.remove(&tid) == Some(address) {
-            replace(tid, address, point.original)?;
-            return Ok(Some(if is_spent { Passage::Free } else { Passage::Step }));
+    pub fn hit(&mut self, tid: Tid, address: Address, now_ns: i64, random: Lots) -> Result<Option<Passage>> {
+        if !self.patches.contains(address) {
+            return Ok(None);
         }
-        self.waiting.insert(tid, address);
-        let stall_ns = random.random_range(0..point.scale_ns);
-        let until_ns = self.stalled_until_ns.max(now_ns + stall_ns);
-        self.stalled_ns += until_ns - self.stalled_until_ns.max(now_ns);
-        self.stalled_until_ns = until_ns;
-        Ok(Some(Passage::Stall(stall_ns)))
+        let passage = match &mut self.choice {
+            Choice::Fixed(points) => points.hit(tid, address, now_ns, random),
+            Choice::Sampled(points) => {
+                let code = if points.hit(address) { self.patches.read(tid, address, 8).ok() } else { None };
+                code.and_then(|code| u64::from_bytes(&code))
+                    .map_or(Passage::Free, |code| Passage::MayStall { code })
+            }
+        };
+        if !matches!(passage, Passage::Stall(_)) {
+            self.patches.clear(tid, address)?;
+        }
+        Ok(Some(passage))
     }
 
     /// Returns whether a breakpoint that is none of the points may be a copy of one, because no file has that code.
-    pub fn may_be_copy(&self, tid: Tid, address: Address) -> bool {
+    pub fn may_be_copy(tid: Tid, address: Address) -> bool {
         let has_address = |line: &str| {
             let mut bounds = line.split(['-', ' ']).map(|digits| u64::from_str_radix(digits, 16));
             matches!((bounds.next(), bounds.next()), (Some(Ok(start)), Some(Ok(end))) if (start..end).contains(&address))
         };
         let maps = std::fs::read_to_string(format!("/proc/{tid}/maps")).unwrap_or_default();
-        !self.is_empty()
-            && maps.lines().any(|line| has_address(line) && (!line.contains('/') || line.contains("/memfd:")))
+        maps.lines().any(|line| has_address(line) && (!line.contains('/') || line.contains("/memfd:")))
     }
-
-    pub fn restore(tid: Tid, address: Address) -> Result<()> {
-        replace(tid, address, BREAKPOINT).map(drop)
-    }
-
-    /// Gives the process its original code.
-    pub fn remove(self, tid: Tid) -> Result<()> {
-        self.points.iter().try_for_each(|(&address, point)| replace(tid, address, point.original).map(drop))
-    }
-}
-
-/// Writes a byte of code, and returns the one that was there.
-fn replace(tid: Tid, address: Address, byte: u8) -> Result<u8> {
-    // An aligned word does not reach into the next page.
-    let offset = address % 8;
-    let mut word: [u8; 8] = Memory(tid).array(address - offset)?;
-    let former = std::mem::replace(&mut word[offset as usize], byte);
-    sys::poke(tid, address - offset, u64::from_le_bytes(word)).map(|()| former)
 }

@@ -4,6 +4,7 @@
 //! killed process, is awaited here before any other thread runs.
 
 mod effects;
+mod process;
 mod thread;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,15 +18,18 @@ use rand::Rng as _;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
+pub use self::process::{FileId, Process, Stat, TICKS_PER_SECOND, Trust};
 pub use self::thread::{FutexKey, OnStop, Pending, Queued, Role, SinceCall, State, Thread, Wait, Watch};
+use super::busy_loops::BusyLoops;
 use super::clock::{Clock, Deadline, Scale};
 use super::devices::Devices;
 use super::layout::Layout;
 use super::memory::Memory;
 use super::messages::Messages;
+use super::mirror::Mirror;
 use super::network::Network;
 use super::processor::Processor;
-use super::race_points::RacePoints;
+use super::race_points::Places;
 use super::random::Streams;
 use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
@@ -34,60 +38,12 @@ use crate::error::Doing;
 use crate::probe::{self, Branch, Probes};
 use crate::{Config, Cost, Error, trace};
 
-/// The unit of times in `/proc`.
-pub const TICKS_PER_SECOND: u64 = 100;
-
 pub struct Machine {
     pub clock: Clock,
     /// Decides how long its syncs take.
     pub disk: Rng,
     /// See [`Request::Changes`](crate::control::Request::Changes).
     pub changes: u64,
-}
-
-/// The real device and inode numbers of a file.
-pub type FileId = (u64, u64);
-
-/// How far a process is trusted. A child starts with its parent's trust, and nothing raises it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trust {
-    /// It has asked for a mount namespace, so even the first program may load a stranger's libraries.
-    Container,
-    /// It has executed another program than the first, or on another machine.
-    Program,
-    /// It may send [requests](crate::control).
-    Controller,
-}
-
-pub struct Process {
-    pub trust: Trust,
-    pub pidfd: OwnedFd,
-    /// Whether it has received SIGSTOP. The supervisor then does not run it; the kernel never sees the signal.
-    pub is_stopped: bool,
-    /// The virtual time for which its threads have run.
-    pub cpu_ns: i64,
-    /// Its executable.
-    pub program: FileId,
-    pub layout: Layout,
-    /// The kernel's `struct sigaction` for SIGTRAP, unless that is the default.
-    pub trap_action: Option<[u8; 32]>,
-    /// `None` until its program creates a thread.
-    pub race_points: Option<RacePoints>,
-    /// Its position in [`World::costs`].
-    pub account: usize,
-    pub has_had_threads: bool,
-    /// Whether it has been sent SIGTERM.
-    pub is_asked_to_end: bool,
-    /// For a program in Go: how many of the next [naps](Wait::is_nap) are not stretched.
-    pub exact_naps: Option<u32>,
-    /// Whether it runs the program of its parent, and so may share memory with that.
-    pub is_fork: bool,
-    /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was pending when the supervisor last looked.
-    pub had_io_signal: Option<bool>,
-    /// The mask of each signalfd, by descriptor.
-    pub signal_files: BTreeMap<i32, u64>,
-    /// Its virtual session. All are really in one, or the kernel would share out the CPU among them at every switch of threads.
-    pub session: Tid,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -142,6 +98,10 @@ pub struct World {
     pub machines: BTreeMap<Ipv4Addr, Machine>,
     pub network: Network,
     pub devices: Devices,
+    /// See [`Request::SetLatency`](crate::control::Request::SetLatency).
+    pub sync_latency_us: i64,
+    pub mirror: Mirror,
+    pub busy_loops: BusyLoops,
     pub page: ClockPage,
     /// The processes whose pending signals have changed since their signalfds were updated.
     pub newly_signalled: BTreeSet<Tid>,
@@ -190,7 +150,13 @@ pub struct World {
 
 impl World {
     /// Creates the world of a process that has just been started.
-    pub fn new(config: &Config, first: Tid, page: ClockPage, trace: trace::Writer) -> Result<World, Error> {
+    pub fn new(
+        config: &Config,
+        first: Tid,
+        page: ClockPage,
+        trace: trace::Writer,
+        mirror: Mirror,
+    ) -> Result<World, Error> {
         let machine =
             config.addresses.first().copied().ok_or("it has no address").doing("creating the machine")?;
         let program = identity(format!("/proc/{first}/exe")).doing("identifying the program")?;
@@ -210,6 +176,9 @@ impl World {
             machines: BTreeMap::new(),
             network: Network::new(config.seed.fork("network")).doing("creating the network")?,
             devices: Devices::default(),
+            sync_latency_us: 0,
+            mirror,
+            busy_loops: BusyLoops::new(config.busy_loops.clone()),
             page,
             newly_signalled: BTreeSet::new(),
             ready: Vec::new(),
@@ -247,7 +216,8 @@ impl World {
             program,
             layout: Layout::default(),
             trap_action: None,
-            race_points: None,
+            places: Places::Unknown,
+            synced: BTreeSet::new(),
             account: 0,
             has_had_threads: false,
             is_asked_to_end: false,
@@ -307,7 +277,9 @@ impl World {
     /// Stops tracing, and leaves every thread stopped by SIGSTOP. No pending call is carried out.
     pub fn release_all(&mut self) -> rustix::io::Result<()> {
         for tid in self.live_threads().into_values() {
-            self.process_of(tid).race_points.take().unwrap_or_default().remove(tid)?;
+            if let Some(points) = self.process_of(tid).places.race_points() {
+                points.borrow().patches.clear_all(tid)?;
+            }
         }
         for (&tid, thread) in self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Exited))
         {
@@ -361,6 +333,7 @@ impl World {
         let side = if self.is_on_node(tid) { " on nodes" } else { "" };
         let name = format!("{}{side}", program.file_name().unwrap_or_default().display());
         let account = self.costs.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
+            self.busy_loops.add_program(&name, self.costs.len());
             self.costs.push((name, Cost::default()));
             self.costs.len() - 1
         });
@@ -402,7 +375,8 @@ impl World {
                 is_asked_to_end: false,
                 is_fork: true,
                 had_io_signal: None,
-                race_points: inherited.race_points.clone(),
+                places: inherited.places.clone(),
+                synced: BTreeSet::new(),
                 signal_files: inherited.signal_files.clone(),
                 ..*inherited
             };
@@ -699,29 +673,4 @@ fn pidfd_of(process: Tid) -> Result<OwnedFd, Error> {
 
 fn disk_stream(machine: Ipv4Addr, seed: Seed) -> Rng {
     seed.fork("disk").fork_index(machine.to_bits().into()).rng()
-}
-
-/// Fields of the real `/proc/TID/stat`.
-pub struct Stat {
-    pub state: char,
-    pub parent: Tid,
-    pub group: Tid,
-    pub cpu_time: Duration,
-}
-
-impl Stat {
-    /// Returns `None` if the thread is gone.
-    pub fn read(tid: Tid) -> Option<Stat> {
-        let text = std::fs::read(format!("/proc/{tid}/task/{tid}/stat")).ok()?;
-        let text = String::from_utf8_lossy(&text);
-        let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
-        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
-        let state = fields.first()?.chars().next()?;
-        Some(Stat {
-            state,
-            parent: fields.get(1)?.parse().ok()?,
-            group: fields.get(2)?.parse().ok()?,
-            cpu_time: Duration::from_millis((number(11)? + number(12)?) * 1_000 / TICKS_PER_SECOND),
-        })
-    }
 }

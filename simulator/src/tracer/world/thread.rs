@@ -68,6 +68,10 @@ pub struct SinceCall {
     pub spin_hits: u32,
     /// The number of times that it was found spinning.
     pub spins: u32,
+    /// The number of times that it has passed the breakpoint of a [busy loop](crate::tracer::busy_loops).
+    pub rounds: u32,
+    /// The last race point at which it has stalled.
+    pub stalled_at: Option<u64>,
     /// Its states at the breakpoints in spin loops.
     pub states: Vec<u64>,
     /// The patience of a survey that has stopped at a call. It goes on if that is no [`Role::Step`].

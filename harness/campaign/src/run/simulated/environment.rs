@@ -60,6 +60,31 @@ pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
     Ok(moved)
 }
 
+/// Returns [`Config::caches`]: the user's build caches, without which each seed of `go test` would compile the standard library.
+pub fn caches(here: &Path) -> BTreeMap<PathBuf, PathBuf> {
+    /// Those in `XDG_CACHE_HOME`, each with the variable that can move it.
+    const OF_COMPILERS: [(&str, &str); 4] =
+        [("go-build", "GOCACHE"), ("ccache", "CCACHE_DIR"), ("deno", "DENO_DIR"), ("uv", "UV_CACHE_DIR")];
+    /// Those in the home directory. They are visible anyway, but their tools take locks there. Gradle's is not among
+    /// them, because it has the results of tests.
+    const OF_PACKAGES: [&str; 4] = [".cargo", ".m2", ".npm", "go/pkg/mod"];
+    let mut caches = BTreeMap::new();
+    for (name, variable) in OF_COMPILERS {
+        let real = std::env::var_os(variable)
+            .map_or_else(|| labrys_catalog::cache().with_file_name(name), PathBuf::from);
+        caches.insert(Path::new(places::MOVED).join("cache").join(name), real);
+    }
+    if let Some(home) = std::env::var_os("HOME") {
+        caches.extend(
+            OF_PACKAGES
+                .map(|name| Path::new(&home).join(name))
+                .map(|real| (places::inside(&real, here), real)),
+        );
+    }
+    caches.retain(|_, real| real.is_absolute() && real.is_dir());
+    caches
+}
+
 /// Returns [`Config::visible`].
 pub fn visible(
     supervision: &Config,

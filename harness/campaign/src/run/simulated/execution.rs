@@ -1,8 +1,12 @@
 //! [`Execution`]: the harness, its clients and the nodes, run once under the supervisor.
 
+use std::collections::BTreeMap;
 use std::fs::File;
-use std::os::fd::AsRawFd as _;
+use std::io::{Read as _, Write as _};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -16,11 +20,14 @@ use labrys_simulator::probe::Probes;
 use labrys_simulator::trace::time_reached;
 use labrys_simulator::{Config, DIRECTORY, OUTPUT, Summary, places};
 use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
+use super::Recording;
 use super::environment;
 use crate::run::child::{self, Listener, Message, tell};
-use crate::run::{Purpose, RunRequest, harness};
+use crate::run::referee::Referee;
+use crate::run::{Purpose, RunRequest, Until, harness};
 
 /// The hidden command that calls [`serve_supervisor`].
 pub const SUPERVISOR: &str = "supervisor-process";
@@ -36,6 +43,7 @@ const SLOW_RATIO: u32 = 30;
 pub(crate) struct Execution {
     pub supervision: Config,
     pub directory: RunDirectory,
+    pub referee: Referee,
     /// It has no name, so it vanishes however this process ends.
     _trace: File,
     _temporary: Option<TempDir>,
@@ -58,16 +66,13 @@ impl Execution {
             }
             Some(_) | None => std::env::current_dir()?,
         };
-        // What the harness is told must be the same in every checkout.
-        let mut options = TestOptions { out: Some(DIRECTORY.into()), ..config.to_options() };
-        options.make_relative_to(&here);
         let relative = |file: PathBuf| file.strip_prefix(directory.path()).map(Path::to_owned);
         let mut supervision = Config {
             seed: config.seed.fork("supervisor"),
             date: config.date().unwrap_or_else(labrys_simulator::next_midnight),
             program: Path::new(places::MOVED).join("bin/labrys"),
             arguments: vec![SUPERVISED.to_owned()],
-            input: serde_json::to_string(&RunRequest::new(options))?,
+            input: input(request, config, &here)?,
             environment: Vec::new(),
             addresses: vec![HARNESS_ADDRESS, OBSERVER_ADDRESS],
             directory: directory.path().to_owned(),
@@ -76,7 +81,10 @@ impl Execution {
             hidden: Vec::new(),
             here: Some(here.clone()),
             moved: environment::moved(system)?,
+            caches: if config.is_lone_command() { environment::caches(&here) } else { BTreeMap::new() },
+            referee: None,
             stalls: None,
+            busy_loops: None,
             trace: path_of(&trace),
             spin_limit: SPIN_LIMIT,
             probes: Probes::default(),
@@ -88,28 +96,46 @@ impl Execution {
             let is_replay = matches!(&request.purpose, Purpose::Replay(original) if recording.has_test_of(&original.options));
             if is_replay || recording.has_options_of(config) {
                 supervision.stalls = Some(recording.stalls.clone());
+                supervision.busy_loops.clone_from(&recording.busy_loops);
             }
         }
         supervision.visible = environment::visible(&supervision, &here, config, system, &variables);
         supervision.hidden =
             environment::hidden(directory, request.all_results(), &here, system, &supervision.visible);
         supervision.environment = environment::completed(variables);
-        Ok(Execution { supervision, directory: directory.clone(), _trace: trace, _temporary: None })
+        let referee = Referee::new(request, config, directory);
+        Ok(Execution { supervision, referee, directory: directory.clone(), _trace: trace, _temporary: None })
     }
 
-    /// Prepares another execution of the same run, in a directory that is thrown away.
+    /// Prepares another execution in the same surroundings, in a directory that is thrown away.
     pub fn again(&self, config: &TestConfig, probes: Probes) -> Result<Execution> {
         let trace = tempfile::tempfile().context("creating a temporary file")?;
         let temporary = tempfile::tempdir_in(self.directory.internal())?;
         let directory = RunDirectory::in_empty(temporary.path().to_owned())?;
         directory.write_config(config)?;
+        let request =
+            RunRequest { until: Until::as_before(self.referee.stopped_by()), ..RunRequest::default() };
+        let here = self.supervision.here.as_ref().context("the run has no current directory")?;
         let supervision = Config {
             directory: directory.path().to_owned(),
             trace: path_of(&trace),
+            input: input(&request, config, here)?,
             probes,
             ..self.supervision.clone()
         };
-        Ok(Execution { supervision, directory, _trace: trace, _temporary: Some(temporary) })
+        let referee = Referee::new(&request, config, &directory);
+        Ok(Execution { supervision, referee, directory, _trace: trace, _temporary: Some(temporary) })
+    }
+
+    /// Makes a supervisor without a referee stop the run where the recorded one was stopped.
+    pub fn stop_like(&mut self, recording: &Recording) -> Result<()> {
+        if recording.stopped_by.is_some() {
+            let answers = self.directory.path().with_file_name("answers");
+            // The bytes before the last are zeros.
+            File::create(&answers)?.write_all_at(&[1], recording.questions.saturating_sub(1).into())?;
+            self.supervision.referee = Some(["/dev/null".into(), answers]);
+        }
+        Ok(())
     }
 
     /// Performs the execution. `listener` gets the warnings of the harness.
@@ -139,6 +165,23 @@ impl Execution {
         bail!(Error { kind, message })
     }
 
+    /// Performs a run of the local testbed in the sandbox, up to its verdict.
+    pub fn perform_on_real_nodes(&self, listener: Listener<'_>) -> Result<()> {
+        let report = || tell(Message::Progress("running on real nodes".to_owned()));
+        let ended =
+            child::with_progress(report, || call_supervisor(&Job::Untraced(self.supervision.clone())));
+        let reply = self.take_reply(listener);
+        if !matches!(reply, Ok(Some(_))) {
+            self.directory.mask_secrets(self.directory.path())?;
+            interrupt::check()?;
+        }
+        ended?;
+        match reply?.context("the run ended without a result")? {
+            Ok(_) => Ok(()),
+            Err(Error { kind, message }) => bail!(Error { kind, message: self.with_real_paths(&message) }),
+        }
+    }
+
     fn supervise(&self) -> Result<Summary> {
         let started = Instant::now();
         let report = || {
@@ -151,8 +194,23 @@ impl Execution {
             };
             tell(Message::Progress(format!("simulating: {:.1} s{hint}", reached.as_secs_f64())));
         };
-        let call = || child::call(Path::new("/proc/self/exe"), SUPERVISOR, &self.supervision, None, &tell);
-        child::with_progress(report, call)
+        let ((mut questions, asker), (hearer, mut answers)) = (std::io::pipe()?, std::io::pipe()?);
+        let job = Job::Traced(Config {
+            referee: Some([path_of(&asker), path_of(&hearer)]),
+            ..self.supervision.clone()
+        });
+        let summary = std::thread::scope(|scope| {
+            // This ends when the supervisor has gone, and `asker` is closed.
+            scope.spawn(move || -> std::io::Result<()> {
+                loop {
+                    questions.read_exact(&mut [0])?;
+                    answers.write_all(&[self.referee.should_stop(&AtomicBool::new(false)).into()])?;
+                }
+            });
+            let _asker = asker;
+            child::with_progress(report, || call_supervisor(&job))
+        });
+        summary?.context("the supervisor has sent no summary")
     }
 
     /// Reads and removes the output of the harness.
@@ -176,7 +234,30 @@ impl Execution {
     }
 }
 
-fn path_of(file: &File) -> PathBuf {
+/// Returns what the harness is told. For a simulated run, that must be the same in every checkout, and whatever stops the run.
+fn input(request: &RunRequest, config: &TestConfig, here: &Path) -> Result<String> {
+    let mut inner = RunRequest::new(TestOptions { out: Some(DIRECTORY.into()), ..config.to_options() });
+    inner.options.make_relative_to(here);
+    if config.capabilities().replays {
+        inner.options.fail_fast = None;
+    } else {
+        inner.known.clone_from(&request.known);
+    }
+    Ok(serde_json::to_string(&inner)?)
+}
+
+/// What the supervisor's process does in the sandbox.
+#[derive(Serialize, Deserialize)]
+enum Job {
+    Traced(Config),
+    Untraced(Config),
+}
+
+fn call_supervisor(job: &Job) -> Result<Option<Summary>> {
+    child::call(Path::new("/proc/self/exe"), SUPERVISOR, job, None, &tell)
+}
+
+fn path_of(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }
 
@@ -191,18 +272,34 @@ pub(crate) fn explained(error: labrys_simulator::Error) -> anyhow::Error {
 
 /// Runs the supervisor, which takes over this process.
 pub fn serve_supervisor() -> Result<()> {
-    child::serve(|config: Config| labrys_simulator::run(&config).map(Some).map_err(explained))
+    child::serve(|job: Job| {
+        Ok(Some(match job {
+            Job::Traced(config) => Some(labrys_simulator::run(&config).map_err(explained)?),
+            Job::Untraced(config) => labrys_simulator::run_untraced(&config).map(|()| None)?,
+        }))
+    })
 }
 
-/// Runs the harness under the supervisor. Its history is checked outside, where limits on real time hold.
+/// Runs the harness in the sandbox. The history of a simulated run is checked outside, where limits on real time hold.
 pub fn serve_supervised() -> Result<()> {
     child::serve(|request: RunRequest| {
-        interrupt::install_in_child()?;
         std::env::set_current_dir(places::HERE).context(places::HERE)?;
         let (config, system) = request.configure()?;
-        match harness::perform(config, system, None, RunDirectory::open(Path::new(DIRECTORY))?)? {
-            Ran::Unchecked(recorded) => Ok(Some(recorded)),
-            Ran::Checked(_) => bail!("the request is not for the simulator"),
+        let perform = |namespaces| {
+            interrupt::install_in_child()?;
+            let directory = RunDirectory::open(Path::new(DIRECTORY))?;
+            match harness::perform(&request, config.clone(), system.clone(), namespaces, directory)? {
+                Ran::Unchecked(recorded) => Ok(recorded),
+                Ran::Checked(outcome) => {
+                    harness::tell_remarks(&outcome);
+                    Ok(Recorded::default())
+                }
+            }
+        };
+        if config.capabilities().replays {
+            perform(None).map(Some)
+        } else {
+            child::in_namespaces(&system, |namespaces| perform(Some(namespaces)))
         }
     })
 }

@@ -4,6 +4,7 @@ mod environment;
 mod execution;
 mod kept_programs;
 mod recording;
+mod second_opinion;
 mod steps;
 
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use anyhow::{Context, Result, bail};
 use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{RecordedFailure, Sweep, TestConfig};
+use labrys_harness::error::{Error, ErrorKind};
 use labrys_harness::faults::{note_of_kept, planned};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::under_test::System;
@@ -28,7 +30,7 @@ pub use self::execution::{SUPERVISED, SUPERVISOR, serve_supervised, serve_superv
 use self::recording::Comparison;
 pub use self::recording::Recording;
 use super::child::{Message, tell};
-use super::{Continuation, Purpose, RunRequest, harness, unless_invalid};
+use super::{Continuation, Purpose, RunRequest, Until, harness, unless_invalid};
 use crate::files::write_file;
 use crate::result::{FIXED, SWEEP, await_other_runs};
 use crate::runs::RecordedRun;
@@ -37,13 +39,13 @@ use crate::{RunResult, problems};
 /// A new problem needs a clock step if it shows in none of so many runs with steady clocks.
 const STEADY_RUNS: u32 = 4;
 
-/// Performs a run in `directory`, up to its verdict and its story.
+/// Performs a run in `directory`, up to its verdict and its story. Returns its result only if the directory is not worth keeping.
 pub(super) fn perform(
     request: &RunRequest,
     config: &TestConfig,
     system: &System,
     directory: &RunDirectory,
-) -> Result<()> {
+) -> Result<Option<RunResult>> {
     let mut first = Execution::new(request, config, system, directory, &tell)?;
     let experiment = request.experiment().cloned().unwrap_or_default();
     first.supervision.probes.branch = experiment.continuation.map(|it| branch(it, config.seed));
@@ -53,14 +55,8 @@ pub(super) fn perform(
         first.supervision.probes.substitutes =
             kept_programs::substitutes(&first.supervision, system, old.path());
     }
-    let started = Instant::now();
-    let (summary, recorded) = first.perform(&tell)?;
-    tell(Message::Note(format!(
-        "simulated {:.1} s in {:.1} s: {} system calls",
-        summary.elapsed.as_secs_f64(),
-        started.elapsed().as_secs_f64(),
-        summary.calls
-    )));
+    let (summary, recorded) = execute(&mut first, config, system)
+        .map_err(|error| with_second_opinion(error, request, &first, config))?;
     labrys_harness::reached::move_records(directory.path(), &config.out);
     let outcome = runner::check_later(config, system, directory, recorded)?;
     let result = RunResult::of_verdict(config, &outcome.verdict);
@@ -71,16 +67,84 @@ pub(super) fn perform(
             && await_other_runs(directory, &result, SWEEP, "its points have only been listed")?
     };
     harness::tell_remarks(&outcome);
+    if request.is_one_of_many && config.is_lone_command() && result.is(Validity::Valid) && !awaits_others {
+        return Ok(Some(result));
+    }
     let run = Checked { request, config, system, first, summary, verdict: outcome.verdict, awaits_others };
-    if let Purpose::Determinism = request.purpose {
-        return run.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
+    run.finish(experiment.story.as_ref()).map(|()| None)
+}
+
+/// Performs the execution that is recorded.
+fn execute(
+    first: &mut Execution,
+    config: &TestConfig,
+    system: &System,
+) -> Result<(Summary, runner::Recorded)> {
+    let started = Instant::now();
+    let (mut summary, mut recorded) = first.perform(&tell)?;
+    if summary.busy_loops.is_empty() {
+        first.supervision.busy_loops.get_or_insert_default();
+    } else if interrupt::received().is_none() {
+        let mut slowed = first.again(config, first.supervision.probes.clone())?;
+        slowed.supervision.busy_loops = Some(summary.busy_loops.clone());
+        let outcome = outcome_of(first, config, system, recorded.clone())?;
+        let when_slowed =
+            slowed.perform(&|_| ()).and_then(|(_, recorded)| outcome_of(&slowed, config, system, recorded));
+        drop(slowed);
+        // Only slowed loops replay. But they hide a bug that needs many rounds, and may make a test miss its deadline.
+        if when_slowed.is_ok_and(|other| other == outcome) {
+            first.supervision.busy_loops = Some(summary.busy_loops);
+            first.directory.clear().context("emptying the run directory")?;
+            first.directory.write_config(config)?;
+            (summary, recorded) = first.perform(&|_| ())?;
+        } else {
+            let warning = "the command ends differently if its busy loops are slowed down. The verdict is that at full speed";
+            tell(Message::Warning(warning.to_owned()));
+        }
     }
-    unless_invalid(run.verdict.validity, run.keep_failure(), &tell)?;
-    // No seed repeats the moment of an interrupt.
-    if interrupt::received().is_some() {
-        return Ok(());
+    tell(Message::Note(format!(
+        "simulated {:.1} s in {:.1} s: {} system calls",
+        summary.elapsed.as_secs_f64(),
+        started.elapsed().as_secs_f64(),
+        summary.calls
+    )));
+    Ok((summary, recorded))
+}
+
+fn outcome_of(
+    execution: &Execution,
+    config: &TestConfig,
+    system: &System,
+    recorded: runner::Recorded,
+) -> Result<(Validity, Vec<FailureId>)> {
+    let verdict = runner::check_later(config, system, &execution.directory, recorded)?.verdict;
+    Ok((verdict.validity, Failure::all(&verdict).into_iter().map(|failure| failure.id).collect()))
+}
+
+/// Returns whether a failure of this run is news, rather than what a replay or a shrinker expects.
+fn is_searching(request: &RunRequest) -> bool {
+    matches!(request.purpose, Purpose::Test)
+        && !request.is_repetition
+        && request.until == Until::NewViolation
+        && interrupt::received().is_none()
+}
+
+fn with_second_opinion(
+    error: anyhow::Error,
+    request: &RunRequest,
+    first: &Execution,
+    config: &TestConfig,
+) -> anyhow::Error {
+    let has_had_faults = first.directory.schedule().metadata().is_ok_and(|file| file.len() > 0);
+    if ErrorKind::of(&error) != ErrorKind::Environment || has_had_faults || !is_searching(request) {
+        return error;
     }
-    unless_invalid(run.verdict.validity, run.record(experiment.story.as_ref()), &tell)
+    let Error { kind, message } = error.into();
+    Error {
+        kind,
+        message: format!("{message}\nNote: {}", second_opinion::ask(first, config, Duration::ZERO)),
+    }
+    .into()
 }
 
 fn branch(Continuation { at_ns, number, kept }: Continuation, seed: Seed) -> Branch {
@@ -104,10 +168,51 @@ struct Checked<'a> {
 }
 
 impl Checked<'_> {
+    /// Does all that follows the verdict. `story` is the failure whose story is wanted in any case.
+    fn finish(&self, story: Option<&FailureId>) -> Result<()> {
+        if let Purpose::Determinism = self.request.purpose {
+            return self.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
+        }
+        let validity = self.verdict.validity;
+        unless_invalid(validity, self.keep_failure(), &tell)?;
+        unless_invalid(validity, self.announce(), &tell)?;
+        // No seed repeats the moment of an interrupt.
+        if interrupt::received().is_some() {
+            return Ok(());
+        }
+        unless_invalid(validity, self.record(story), &tell)
+    }
+
+    /// Returns the violation that has stopped the run, or else the first that is not known, or else the first.
+    fn violation(&self) -> Option<Failure> {
+        let stopped_by = self.first.referee.stopped_by();
+        Failure::all(&self.verdict)
+            .into_iter()
+            .min_by_key(|it| (Some(&it.id) != stopped_by.as_ref(), self.request.is_known(&it.id)))
+    }
+
+    /// Tells of a new violation at once, since the repetition takes as long as the run.
+    fn announce(&self) -> Result<()> {
+        let Some(violation) = self.violation() else { return Ok(()) };
+        if !is_searching(self.request)
+            || self.request.is_known(&violation.id)
+            || self.new_problems().is_empty()
+        {
+            return Ok(());
+        }
+        tell(Message::Failure(format!("found a violation. {}", violation.message)));
+        if let Some(after) =
+            second_opinion::violation_before_faults(&self.first.directory.read_history()?, &self.verdict)
+        {
+            tell(Message::Failure(second_opinion::ask(&self.first, self.config, after)));
+        }
+        Ok(())
+    }
+
     /// Keeps what is needed to test a fix, if the run has a violation. Its `test.toml` then does that, wherever it is copied to.
     fn keep_failure(&self) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
-        let Some(violation) = Failure::all(&self.verdict).into_iter().next() else { return Ok(()) };
+        let Some(violation) = self.violation() else { return Ok(()) };
         write_file(&directory.config(), RecordedFailure::of(&violation.id).added_to(&self.config.to_toml()))?;
         if self.request.experiment().is_some() {
             return Ok(());
@@ -119,7 +224,14 @@ impl Checked<'_> {
     /// Writes the run's recording. If the run must be repeated, or the story of a failure is `wanted`, repeats it.
     fn record(&self, wanted: Option<&FailureId>) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
-        let mut recording = Recording::of(self.request, self.config, supervision, &self.summary, directory)?;
+        let mut recording = Recording::of(
+            self.request,
+            self.config,
+            supervision,
+            &self.summary,
+            directory,
+            &self.first.referee,
+        )?;
         write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
         write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
         let is_new = self.request.experiment().is_none() && !self.awaits_others && self.has_new_problem()?;

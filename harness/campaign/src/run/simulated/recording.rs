@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use labrys_checker::failure::FailureId;
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_sanitize::secrets;
-use labrys_simulator::{Config, Stall, Summary, places};
+use labrys_simulator::{BusyLoop, Config, Stall, Summary, places};
 use serde::{Deserialize, Serialize};
 
 use super::environment::{PATHS, Variables};
+use crate::run::referee::Referee;
 use crate::run::{Message, RunRequest};
 
 /// The number of changed inputs that a message names.
@@ -24,6 +26,11 @@ pub struct Recording {
     /// The [`PATHS`] and `RUST_LOG`, as programs saw them. Other variables might be secrets.
     environment: Variables,
     pub(super) stalls: BTreeMap<u64, Stall>,
+    pub(super) busy_loops: Option<BTreeMap<String, BusyLoop>>,
+    /// The violation after which the run was stopped, if it was.
+    pub(crate) stopped_by: Option<FailureId>,
+    /// How often the referee was asked.
+    pub(super) questions: u32,
     /// The options, without those that say where files are.
     options_crc32c: u32,
     /// The same, without those of the system.
@@ -69,6 +76,7 @@ impl Recording {
         supervision: &Config,
         summary: &Summary,
         run: &RunDirectory,
+        referee: &Referee,
     ) -> Result<Recording> {
         let mut environment = BTreeMap::from_iter(supervision.environment.iter().cloned());
         environment.retain(|name, value| {
@@ -79,6 +87,9 @@ impl Recording {
             directory: supervision.here.clone().context("the run has no current directory")?,
             environment,
             stalls: summary.stalls.clone(),
+            busy_loops: supervision.busy_loops.clone(),
+            stopped_by: referee.stopped_by(),
+            questions: referee.questions(),
             results: request.all_results(),
             options_crc32c: options_crc32c(config.to_options()),
             test_crc32c: options_crc32c(config.to_options().without_system()),

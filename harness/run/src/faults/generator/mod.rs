@@ -73,7 +73,7 @@ pub struct PlannedFaults {
     ends_ns: u64,
     /// The time of the last planned step, if spacing is preserved.
     last_step_ns: Option<u64>,
-    /// The start of the faults that close the run.
+    /// The start of the final faults of the last episode.
     closing_ns: u64,
     /// Whether the outage budget was spent at the last check.
     is_suspended: bool,

@@ -68,7 +68,7 @@ impl Cluster {
             .map(|entry| Ok(entry?.path()))
             .collect::<std::io::Result<Vec<_>>>()?;
         files.sort();
-        if files.is_empty() {
+        if files.is_empty() && self.processes.torn_down_at.get().is_some() {
             std::fs::remove_dir(directory)?;
         }
         let mut found = Vec::new();

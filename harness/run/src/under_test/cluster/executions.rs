@@ -32,6 +32,16 @@ use crate::under_test::{NodeProcess, Observation, RestartPolicy, Role, oracles};
 /// The variable that names the directory in which our recorders leave a copy of each history.
 const HISTORIES_VARIABLE: &str = "LABRYS_HISTORIES";
 
+/// Node.js does not report the crash of a file in which a test has failed before. With this option, such a file leaves a report of its own.
+const NODE_CRASH_REPORTS: &str = "--import=data:text/javascript,
+import fs from 'node:fs';
+if (process.env.NODE_TEST_CONTEXT && !process.env.LABRYS_CRASH_REPORT) {
+    const file = process.env.LABRYS_CRASH_REPORT = process.env.LABRYS_HISTORIES + '/crash-' + process.pid + '.xml';
+    const remove = () => fs.rmSync(file, { force: true });
+    fs.writeFileSync(file, '<testsuite><error/></testsuite>');
+    process.on('beforeExit', remove).on('exit', code => code || remove());
+}";
+
 /// A directory that may have commands.
 pub(crate) struct Place {
     /// See [`Execution::node`].
@@ -168,6 +178,9 @@ impl Cluster {
             environment(&self.system.description, &output, &variables),
         );
         refuse_idle(&words)?;
+        if starts_tests_of_node(&words) {
+            words.insert(1, NODE_CRASH_REPORTS.to_owned());
+        }
         if node.is_some_and(|node| self.members[node].description.image.is_some()) {
             words.insert(0, Launcher::Exec.path(host.name()).to_string_lossy().into_owned());
             environment.retain(|(_, value)| Path::new(value).starts_with(&output));
@@ -281,6 +294,15 @@ fn log_deadlock(log: &Path) -> Result<Vec<String>> {
     Ok(places)
 }
 
+pub(crate) fn is_pytest(word: &str) -> bool {
+    !word.contains(' ') && ["pytest", "pytest-3"].iter().any(|name| Path::new(word).ends_with(name))
+}
+
+pub(crate) fn starts_tests_of_node(words: &[String]) -> bool {
+    words.first().is_some_and(|program| Path::new(program).ends_with("node"))
+        && ["--test", "--test-reporter=junit"].iter().all(|option| words.iter().any(|word| word == option))
+}
+
 /// Returns the variable that makes pytest write JUnit XML to `output`, if that is the command. A script does not get it: it may start
 /// pytest twice, and the second report would replace the first.
 fn pytest_options(
@@ -289,15 +311,14 @@ fn pytest_options(
     output: &Path,
 ) -> Result<Option<(String, String)>> {
     const VARIABLE: &str = "PYTEST_ADDOPTS";
-    if !words.iter().any(|word| {
-        !word.contains(' ') && ["pytest", "pytest-3"].iter().any(|name| Path::new(word).ends_with(name))
-    }) {
+    if !words.iter().any(|word| is_pytest(word)) {
         return Ok(None);
     }
     let described = environment.iter().find(|(name, _)| name == VARIABLE).map(|(_, value)| value.clone());
     let others = described.or_else(|| std::env::var(VARIABLE).ok()).unwrap_or_default();
     let option = format!("--junitxml={}/junit.xml", output.display());
-    Ok(Some((VARIABLE.to_owned(), format!("{others} {}", shlex::try_quote(&option)?))))
+    // With `-x` in a configuration file, a known failure would keep the other tests from running.
+    Ok(Some((VARIABLE.to_owned(), format!("{others} --maxfail=0 {}", shlex::try_quote(&option)?))))
 }
 
 /// Refuses an empty command, and the usual forms of an `env` without a program, which would succeed.

@@ -159,8 +159,7 @@ impl Cluster {
                 };
                 let mut findings =
                     protocol.as_ref().map(|protocol| protocol.findings(name, &log)).unwrap_or_default();
-                let age_ms =
-                    |line| followed[node].first_seen(line).map_or(0, |at| at.elapsed().as_millis() as u64);
+                let age_ms = |line| followed[node].age_ms(line);
                 findings.extend(patterns.scan(name, &log, &circumstances, age_ms)?);
                 let log = String::from_utf8_lossy(&log);
                 // Polling during the run missed the first and last lines of the log, so count the matches again in the whole log.
@@ -221,7 +220,13 @@ impl Cluster {
         let states = self.system.description.states.iter();
         let commands =
             states.filter_map(|(name, state)| Some((name.clone(), self.line(node, &state.command()?))));
-        Follower::new(self.state_patterns(), commands.collect())
+        let (has_failure, protocol) = (self.system.description.logs.matcher(), self.system.protocol.clone());
+        let is_suspect = move |text: &str| {
+            let mut findings = protocol.iter().flat_map(|protocol| protocol.findings("", text.as_bytes()));
+            text.lines().any(&has_failure)
+                || findings.any(|seen| matches!(seen, Observation::Invariant { .. }))
+        };
+        Follower::new(self.state_patterns(), commands.collect(), Box::new(is_suspect))
     }
 
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
@@ -299,7 +304,7 @@ impl Cluster {
         Ok(Ok(()))
     }
 
-    fn with_watcher<T>(&self, ask: impl FnOnce(&Watcher) -> T) -> T {
+    pub(super) fn with_watcher<T>(&self, ask: impl FnOnce(&Watcher) -> T) -> T {
         let mut watcher = lock(&self.watcher);
         ask(watcher.get_or_insert_with(|| {
             let sources = (0..self.addresses.len()).map(|node| self.source(node)).collect();
@@ -385,6 +390,10 @@ impl Cluster {
     pub(super) fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
         let mut reported = lock(&self.reported);
         let is_new = |observation: &Observation| {
+            let mut identity = observation.clone();
+            if let Observation::Invariant { age_ms, .. } = &mut identity {
+                *age_ms = None;
+            }
             // A clock offset may recur, and a node may become the leader again.
             matches!(
                 observation,
@@ -392,7 +401,7 @@ impl Cluster {
                     | Observation::Clock { .. }
                     | Observation::Primary { .. }
                     | Observation::Role { .. }
-            ) || reported.insert(observation.clone())
+            ) || reported.insert(identity)
         };
         let groups = self
             .groups()

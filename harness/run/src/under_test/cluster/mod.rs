@@ -8,6 +8,7 @@ mod commands;
 mod executions;
 mod health;
 mod images;
+mod logs;
 mod replicas;
 mod steps;
 mod traffic;
@@ -33,9 +34,10 @@ use clients::clients_of;
 
 pub(crate) use self::clients::python_directory;
 pub(super) use commands::CommandLine;
-pub(crate) use executions::{Executed, Execution, Place};
+pub(crate) use executions::{Executed, Execution, Place, is_pytest, starts_tests_of_node};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
+pub(crate) use logs::LogScans;
 pub(crate) use traffic::Replies;
 
 /// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.
@@ -211,6 +213,10 @@ impl Cluster {
     /// Returns how the node's daemon is started. The nemesis uses this for restarts.
     pub fn daemon_spec(&self, node: usize) -> DaemonSpec {
         self.processes.nodes[node].spec.clone()
+    }
+
+    pub(crate) fn data_directory(&self, node: usize) -> &std::path::Path {
+        &self.processes.nodes[node].data_directory
     }
 
     /// Returns the node's client address, such as `10.0.0.1:7000`.

@@ -47,6 +47,8 @@ pub(crate) struct Commands {
     is_over: AtomicBool,
     /// Whether a point of a sweep has had its fault, but not its judgement.
     awaits_judgement: AtomicBool,
+    /// Whether the last judgement has passed, and so has run the tests after its check.
+    has_unchecked_work: AtomicBool,
 }
 
 impl Commands {
@@ -76,7 +78,7 @@ impl Commands {
                 Command { name: config.command.join(" "), kind, words: config.command.clone(), node };
             (
                 vec![command],
-                if config.capabilities().replays { places::COPY.into() } else { std::env::current_dir()? },
+                if places::is_in_sandbox() { places::COPY.into() } else { std::env::current_dir()? },
             )
         } else {
             let mut templates = templates(&places).with_context(|| config.command[0].clone())?;
@@ -106,6 +108,7 @@ impl Commands {
             executor: Executor::new(config, cluster, working_directory),
             is_over: AtomicBool::new(false),
             awaits_judgement: AtomicBool::new(false),
+            has_unchecked_work: AtomicBool::new(false),
         }))
     }
 
@@ -265,10 +268,17 @@ impl Commands {
     /// Runs the commands that follow the recovery, one after another.
     pub async fn finish(&self) -> Result<()> {
         // A sweep has judged each of its points, unless the system was slow to recover from the last.
-        if self.config.sweep != Sweep::OFF && !self.awaits_judgement.load(Ordering::Relaxed) {
-            return Ok(());
+        if self.config.sweep == Sweep::OFF || self.awaits_judgement.load(Ordering::Relaxed) {
+            self.judge(0).await?;
         }
-        self.judge(0).await.map(drop)
+        // A fault may have left the system in a state that harms only the work that follows it.
+        if let Some(check) = &self.check
+            && self.has_unchecked_work.load(Ordering::Relaxed)
+        {
+            sleep(self.settling_time()).await;
+            self.executor.run_patiently(check, CommandPhase::Final, 0).await?;
+        }
+        Ok(())
     }
 
     /// Runs the commands that judge a system which has recovered. Returns whether they have passed.
@@ -295,6 +305,7 @@ impl Commands {
             };
             have_passed &= ended.has_passed();
         }
+        self.has_unchecked_work.store(!is_over, Ordering::Relaxed);
         Ok(have_passed)
     }
 }

@@ -16,14 +16,15 @@
 //! - uniformly, around a configured interval;
 //! - log-uniformly ("any scale"), around the cluster's failover time.
 //!
-//! Log-uniform timing produces many faults, so kinds with this timing take turns. The run is divided into *episodes*, and about
-//! three random kinds are active in each episode. A run then covers many combinations, and the nemesis can keep up. With
+//! Log-uniform timing produces many faults, so kinds with this timing take turns. The run is divided into *turns*, and about
+//! three random kinds are active in each turn. A run then covers many combinations, and the nemesis can keep up. With
 //! this timing, adding a kind makes the other kinds active less often.
 //!
 //! # Fault-free periods
 //!
 //! No fault is active in the *fault-free periods*: at the start of the run, at its end, and at regular times in between. The stretches
 //! between them are *fault periods*. The system must recover by itself in a fault-free period, so these periods reveal a stuck cluster.
+//! If there are final kinds, the [episodes](super::episodes) decide these periods.
 //!
 //! # Outage budget
 //!
@@ -43,29 +44,40 @@ use std::fmt;
 
 use labrys_seed::Seed;
 
-use super::closing::closing;
 use super::config::{NO_LIMIT, PlanConfig};
+use super::episodes::{Episodes, episodes};
 use super::kinds::FaultKind;
 use super::outage::{is_exclusive, within_budget};
 use super::rotation::{is_in_rotation, rotation};
 use super::timeline::plan_kind;
-use crate::types::{Schedule, Scheduled};
+use crate::types::{Family, Schedule, Scheduled};
 
 /// The faults of a run, and the kinds that they come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The faults. Their ids count from 0.
+    /// The faults. Their ids ascend.
     pub schedule: Schedule,
-    /// The kind of each fault, by id. Empty if the faults were listed rather than planned.
+    /// The kind of each fault. Empty if the faults were listed rather than planned.
     pub kinds: Vec<FaultKind>,
     /// The requested kinds that have no fault.
     pub left_out: Vec<(FaultKind, LeftOut)>,
+    /// When the [final](FaultKind::is_final) faults of the last episode begin, if there are any.
+    pub closing_ms: Option<u64>,
 }
 
 impl Plan {
-    /// Returns when the first fault of a [final](FaultKind::is_final) kind begins, if there is one.
-    pub fn closing_ms(&self) -> Option<u64> {
-        Some(self.schedule.faults[self.kinds.iter().position(FaultKind::is_final)?].at_ms)
+    /// Removes the kinds that need one of these families. All other faults keep their times and ids.
+    pub fn leave_out(&mut self, unavailable: &[Family]) {
+        let planned =
+            std::mem::take(&mut self.schedule.faults).into_iter().zip(std::mem::take(&mut self.kinds));
+        for (fault, kind) in planned {
+            if !unavailable.iter().any(|family| kind.needs(*family)) {
+                self.schedule.faults.push(fault);
+                self.kinds.push(kind);
+            } else if self.left_out.iter().all(|(other, _)| *other != kind) {
+                self.left_out.push((kind, LeftOut::Unavailable));
+            }
+        }
     }
 }
 
@@ -76,12 +88,14 @@ pub enum LeftOut {
     TooFewNodes,
     TooLittleTime,
     OutageBudget,
+    Unavailable,
 }
 
 impl fmt::Display for LeftOut {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             LeftOut::TooFewNodes => "the cluster is too small for one",
+            LeftOut::Unavailable => "this machine cannot inject it. See `labrys doctor`",
             LeftOut::TooLittleTime => "the time limit is too short for one",
             LeftOut::OutageBudget => "the limit on outages leaves no room for one. Use a longer --time-limit, or give it an interval, as in `kill=2s`",
         })
@@ -91,14 +105,15 @@ impl fmt::Display for LeftOut {
 /// Plans the faults of a run. There are none if there are no kinds, no nodes, or no time between the fault-free periods.
 pub fn plan(seed: Seed, config: &PlanConfig) -> Plan {
     let (mut faults, mut kinds) = (Vec::new(), Vec::new());
+    let (planned, closing_ms) = plan_kinds(seed, config);
     // A list of the same faults has the same numbers.
-    for ((position, fault), id) in plan_kinds(seed, config).into_iter().zip(1..) {
+    for ((position, fault), id) in planned.into_iter().zip(1..) {
         faults.push(Scheduled { id, ..fault });
         kinds.push(config.kinds[position].clone());
     }
     let missing = config.kinds.iter().filter(|kind| kind.family().is_some() && !kinds.contains(kind));
     let left_out = missing.map(|kind| (kind.clone(), why_left_out(kind, seed, config))).collect();
-    Plan { schedule: Schedule { faults }, kinds, left_out }
+    Plan { schedule: Schedule { faults }, kinds, left_out, closing_ms }
 }
 
 fn why_left_out(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> LeftOut {
@@ -106,23 +121,21 @@ fn why_left_out(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> LeftOut {
     let without_limit = PlanConfig { kinds: vec![kind.clone()], outage_percent: NO_LIMIT, ..config.clone() };
     if kind.generate(&mut seed.rng(), window).is_empty() {
         LeftOut::TooFewNodes
-    } else if plan_kinds(seed, &without_limit).is_empty() {
+    } else if plan_kinds(seed, &without_limit).0.is_empty() {
         LeftOut::TooLittleTime
     } else {
         LeftOut::OutageBudget
     }
 }
 
-/// Returns the faults of all kinds in time order, each with the index of its kind. The faults have no ids yet.
-fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
+/// Returns the faults of all kinds in time order, each with the index of its kind, and [`Plan::closing_ms`]. The faults have no ids yet.
+fn plan_kinds(seed: Seed, config: &PlanConfig) -> (Vec<(usize, Scheduled)>, Option<u64>) {
     let seed = seed.fork("plan");
     let kinds =
         config.kinds.iter().enumerate().filter(|(position, kind)| !config.kinds[..*position].contains(kind));
     let (finals, kinds): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| kind.is_final());
-    let (mut faults, end_ms) = closing(&finals, seed.fork("closing"), config);
-    let mut before = PlanConfig { fault_free_end_ms: config.time_limit_ms - end_ms, ..config.clone() };
-    before.kinds.retain(|kind| !kind.is_final());
-    let config = &before;
+    let Episodes { mut faults, last_ms, others: ref config } =
+        episodes(&finals, seed.fork("episodes"), config);
     let (in_rotation, others): (Vec<_>, Vec<_>) =
         kinds.into_iter().partition(|(_, kind)| is_in_rotation(kind, config));
     let mut windows = rotation(in_rotation, seed.fork("rotation"), config);
@@ -138,7 +151,7 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     windows.sort_by_key(|(position, window)| (window.first().map(|fault| fault.at_ms), *position));
     faults.extend(within_budget(windows, config));
     faults.sort_by_key(|(position, fault)| (fault.at_ms, *position));
-    faults
+    (faults, last_ms)
 }
 
 #[cfg(test)]

@@ -48,7 +48,10 @@ fn log_uniform_durations_span_all_scales_unless_a_kind_has_an_interval() {
     let shares = [30..100, 100..300, 300..1_000, 1_000..3_001]
         .map(|range| kills.iter().filter(|ms| range.contains(&**ms)).count() * 100 / kills.len());
     // There is a single fault period, so almost no fault is shortened.
-    assert!(kills.len() > 200 && shares.iter().all(|share| (15..35).contains(share)), "{shares:?}");
+    // Half of the faults are spread evenly over the scales, and the others last several failover times.
+    let are_as_drawn =
+        shares.iter().zip([13, 12, 29, 46]).all(|(share, expected)| share.abs_diff(expected) <= 5);
+    assert!(kills.len() > 200 && are_as_drawn, "{shares:?}");
     assert!(pauses.iter().all(|ms| (1_000..=3_000).contains(ms)), "{pauses:?}");
 }
 
@@ -272,15 +275,47 @@ proptest! {
 }
 
 #[test]
-fn final_kinds_come_once_in_their_order_and_apart_from_all_others() {
-    for (seed, node_count) in (0..50).zip([1, 3, 5].into_iter().cycle()) {
-        let unlimited = config("final-disk-full:all,pause,kill,final-kill:all", 1_000, 30_000);
-        let plan = plan(Seed(seed), &PlanConfig { node_count, outage_percent: 10, ..unlimited });
-        let [others @ .., damage, restart] = &plan.schedule.faults[..] else { panic!("{plan:?}") };
-        assert_eq!([damage, restart].map(|it| it.fault.family().name()), ["disk", "kill"]);
-        assert_eq!(plan.closing_ms(), Some(damage.at_ms));
-        let precedes =
-            |one: &Scheduled, other: &Scheduled| one.at_ms + one.duration_ms + 1_500 <= other.at_ms;
-        assert!(precedes(damage, restart) && others.iter().all(|it| precedes(it, damage)), "{plan:?}");
+fn each_episode_ends_with_one_damage_and_a_restart_apart_from_all_other_faults() {
+    for (seed, node_count) in (0..60).zip([1, 3, 5].into_iter().cycle()) {
+        for (others, min_episodes) in [("", 4), (",pause,partition", 2)] {
+            let unlimited = config(
+                &format!("final-disk-full:all,final-disk-errors:all,final-kill:all{others}"),
+                1_000,
+                30_000,
+            );
+            let plan = plan(
+                Seed(seed),
+                &PlanConfig { node_count, failover_ms: 1_000, outage_percent: 10, ..unlimited },
+            );
+            let planned = Vec::from_iter(plan.kinds.iter().map(FaultKind::name).zip(&plan.schedule.faults));
+            let episodes = Vec::from_iter(planned.split_inclusive(|(name, _)| *name == "kill"));
+            assert!(episodes.len() >= min_episodes, "{plan:?}");
+            let precedes =
+                |one: &Scheduled, other: &Scheduled| one.at_ms + one.duration_ms + 300 <= other.at_ms;
+            for (episode, expected) in episodes.iter().zip(["disk-full", "disk-errors"].iter().cycle()) {
+                let [others @ .., (name, damage), ("kill", restart)] = episode else { panic!("{plan:?}") };
+                assert_eq!(name, expected);
+                assert!(
+                    precedes(damage, restart) && others.iter().all(|(_, it)| precedes(it, damage)),
+                    "{plan:?}"
+                );
+                assert!(restart.at_ms + restart.duration_ms <= 29_000);
+            }
+            assert_eq!(plan.closing_ms, Some(planned[planned.len() - 2].1.at_ms));
+        }
     }
+}
+
+#[test]
+fn most_random_faults_outlast_two_failovers() {
+    let config = PlanConfig {
+        interval_ms: 0,
+        failover_ms: 500,
+        fault_period_ms: 0,
+        outage_percent: 30,
+        ..config("partition:leader,pause:one,kill:one", 500, 30_000)
+    };
+    let faults = Vec::from_iter((0..50).flat_map(|seed| plan(Seed(seed), &config).schedule.faults));
+    let long = faults.iter().filter(|fault| fault.duration_ms >= 1_000).count();
+    assert!(2 * long > faults.len(), "{long} of {}", faults.len());
 }

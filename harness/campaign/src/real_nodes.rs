@@ -1,0 +1,37 @@
+//! Decides whether a run of a simulated campaign can be made on the local testbed instead.
+
+use labrys_harness::config::{ClockControl, TestConfig, TestOptions, TestbedKind};
+use labrys_harness::doctor::missing_families;
+use labrys_harness::faults::planned;
+use labrys_harness::swarm::tables::TIME_LIMIT_BOUNDS;
+use labrys_nemesis::Family;
+
+use crate::configure;
+
+/// Returns the configuration for real nodes, unless the campaign needs the simulator or this machine lacks one of its faults.
+pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
+    let needs_virtual_time =
+        options.date.is_some() || options.link_latency.is_some() || options.sync_latency.is_some();
+    if !options.capabilities().replays || options.failure.is_some() || needs_virtual_time {
+        return None;
+    }
+    // This refuses faults at messages, for example.
+    let (mut config, system) =
+        configure(&TestOptions { testbed: Some(TestbedKind::Netns), ..options.clone() }, options.seed?)
+            .ok()?;
+    let wants_faults = !planned(&config).ok()?.schedule.faults.is_empty();
+    // The sandbox has no control groups.
+    config.unavailable.push(Family::Resource);
+    let mut missing = missing_families(&system, TestbedKind::Netns);
+    if config.clock_by == ClockControl::Libfaketime {
+        // It has no effect on many programs, and breaks the timers of others.
+        missing.push(Family::Clock);
+    }
+    let faults = planned(&config).ok()?.schedule.faults;
+    if wants_faults && faults.is_empty() {
+        return None;
+    }
+    let has_all_faults = faults.iter().all(|it| !missing.contains(&it.fault.family()));
+    // A longer campaign counts on virtual time.
+    (has_all_faults && config.time_limit <= TIME_LIMIT_BOUNDS.1).then_some(config)
+}

@@ -1,0 +1,55 @@
+//! Slow seeds: simulated runs with slow links or disks, and few operations.
+
+use std::time::Duration;
+
+use labrys_workloads::lease;
+
+use super::{Swarm, tables};
+use crate::config::{NO_WORKLOAD, TestOptions};
+
+impl Swarm<'_> {
+    /// Completes `options`, in which all else has been drawn.
+    pub(super) fn with_latencies(&self, mut options: TestOptions) -> TestOptions {
+        let [links, disks] = self.pick("latency", tables::SLOW_LINKS_AND_DISKS);
+        let are_slow = [links && options.nodes > Some(1), disks && self.description.has_data_directory()];
+        if are_slow == [false; 2] || !self.may_be_slow(&options) {
+            return options;
+        }
+        let patience = options.failover_time.min(options.operation_timeout).expect("both have been drawn");
+        let latencies = [&mut options.link_latency, &mut options.sync_latency];
+        for ((latency, is_slow), (parts, longest)) in
+            latencies.into_iter().zip(are_slow).zip(tables::SLOW_LATENCIES)
+        {
+            if is_slow {
+                *latency = Some(Duration::from_millis((patience / parts).min(longest).as_millis() as u64));
+            }
+        }
+        if !options.rate.is_some_and(is_low) {
+            options.rate = Some(tables::SLOW_RATE);
+        }
+        options
+    }
+
+    fn may_be_slow(&self, options: &TestOptions) -> bool {
+        let given = self.given;
+        // A description's rate says how much the system can take, but a user's is what they want to test.
+        let has_free_rate = given.rate.is_none_or(is_low) || given.rate == self.description.defaults.rate;
+        // These were chosen for the usual speed.
+        let has_limits = given.max_outage.or(given.max_recovery).is_some()
+            || given.max_outage_percent.or(given.min_success_percent).is_some();
+        // Commands have timeouts that we do not know, and a lease must be read often to see when it expires.
+        let needs_speed = matches!(options.workload.as_deref(), Some(NO_WORKLOAD | lease::NAME))
+            || self.has_own_service_workload();
+        self.testbed().capabilities().has_virtual_time
+            && given.link_latency.or(given.sync_latency).is_none()
+            && options.time_limit.is_none_or(|limit| limit >= tables::MIN_SLOW_TIME_LIMIT)
+            && has_free_rate
+            && !has_limits
+            && !needs_speed
+    }
+}
+
+/// A rate of 0 means no limit.
+fn is_low(rate: f64) -> bool {
+    rate > 0.0 && rate <= tables::SLOW_RATE
+}

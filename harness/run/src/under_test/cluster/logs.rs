@@ -1,0 +1,71 @@
+//! Finds the failures that nodes and clients report while the run is in progress. All are looked for again at its end.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use labrys_host::ProcessState;
+
+use super::Cluster;
+use crate::under_test::oracles::Circumstances;
+use crate::under_test::watcher::Watcher;
+use crate::under_test::{Observation, Processes};
+
+/// The last scan of each node's log.
+#[derive(Default)]
+pub(crate) struct LogScans(BTreeMap<usize, Scan>);
+
+#[derive(Clone, Copy, Default)]
+struct Scan {
+    /// See `Followed::suspicions`.
+    suspicions: u64,
+    log_bytes: u64,
+    /// Whether it has left some lines to the next scan.
+    is_partial: bool,
+}
+
+impl Cluster {
+    /// Returns the failures that are new, and certain by now. What cannot be read is left to the end of the run, which reports the error.
+    pub(crate) async fn reported_failures(&self, scans: &mut LogScans) -> Vec<Observation> {
+        let mut found = Vec::new();
+        for (node, followed) in self.with_watcher(Watcher::followed).into_iter().enumerate() {
+            let last = *scans.0.entry(node).or_default();
+            let suspicions = followed.suspicions;
+            if suspicions == last.suspicions && !last.is_partial {
+                continue;
+            }
+            let (patterns, protocol) = (self.system.description.logs.clone(), self.system.protocol.clone());
+            let (has_disk_faults, has_failpoints) =
+                (self.settings.disk_faults || self.settings.reboots, self.settings.failpoints);
+            let scanned = self.blocking(move |processes| {
+                let (name, mut log) = (processes.nodes[node].host.name(), processes.log(node)?);
+                log.truncate(log.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1));
+                // A panic counts only if its process lives on. One in a new line may still become a crash.
+                let certain_bytes =
+                    if has_failpoints || may_yet_crash(processes, node)? { 0 } else { last.log_bytes };
+                let mut crashes = processes.logs_of_crashes(node)?;
+                crashes.push(certain_bytes..u64::MAX);
+                let circumstances = Circumstances { crashes, has_disk_faults, had_disk_errors: true };
+                let mut failures = patterns.scan(name, &log, &circumstances, |line| followed.age_ms(line))?;
+                failures.extend(protocol.iter().flat_map(|protocol| protocol.findings(name, &log)));
+                Ok((failures, log.len() as u64))
+            });
+            if let Ok((failures, log_bytes)) = scanned.await {
+                found.extend(failures);
+                scans
+                    .0
+                    .insert(node, Scan { suspicions, log_bytes, is_partial: suspicions > last.suspicions });
+            }
+        }
+        found.extend(self.assertions_of_clients().into_iter().flatten());
+        found.retain(|seen| matches!(seen, Observation::Invariant { .. }));
+        self.deduplicate(found)
+    }
+}
+
+/// Returns whether a node's process may be on its way to an exit that would explain an old line of its log.
+fn may_yet_crash(processes: &Processes, node: usize) -> Result<bool> {
+    let Some(daemon) = processes.live_daemon(node)? else { return Ok(true) };
+    Ok(processes.nodes[node].spec.may_exit
+        || processes.nodes[node].host.process_state(daemon)? != ProcessState::Running
+        || !processes.disk_errors(node)?.is_empty())
+}

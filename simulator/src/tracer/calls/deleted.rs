@@ -1,0 +1,65 @@
+//! [`DeletedFiles`]: the files whose inode numbers are free again. ext4 gives such a number to the next new file, and tmpfs never does.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::MaybeUninit;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
+use rustix::io::Result;
+
+use crate::tracer::world::FileId;
+
+/// A file lives on while it has another name, is open or is mapped. inotify(7) tells when all that has ended.
+#[derive(Default)]
+pub struct DeletedFiles {
+    notices: Option<OwnedFd>,
+    watched: BTreeMap<i32, FileId>,
+    /// The files that have had several names. Some kernels report their end while they are open under another, so they keep their numbers.
+    linked: BTreeSet<FileId>,
+    /// The real inode numbers, by device.
+    gone: BTreeMap<u64, Vec<u64>>,
+}
+
+impl DeletedFiles {
+    /// Notes that a file is about to lose a name.
+    pub fn watch(&mut self, path: &Path, file: FileId) -> Result<()> {
+        if rustix::fs::stat(path)?.st_nlink > 1 {
+            self.linked.insert(file);
+        }
+        if self.linked.contains(&file) {
+            return Ok(());
+        }
+        let notices = match self.notices.take() {
+            Some(notices) => notices,
+            None => inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?,
+        };
+        let watch = inotify::add_watch(&*self.notices.insert(notices), path, WatchFlags::DELETE_SELF)?;
+        self.watched.insert(watch, file);
+        Ok(())
+    }
+
+    /// Finds out which files have gone by now. Returns whether any number is free.
+    pub fn update(&mut self) -> bool {
+        let Some(notices) = &self.notices else { return false };
+        let mut buffer = [MaybeUninit::uninit(); 1024];
+        let mut reader = inotify::Reader::new(notices, &mut buffer);
+        let mut watches = Vec::new();
+        while let Ok(event) = reader.next() {
+            if event.events().contains(ReadFlags::DELETE_SELF) {
+                watches.push(event.wd());
+            }
+        }
+        // Processes that die together close their files in any order.
+        watches.sort_unstable();
+        for (device, inode) in watches.iter().filter_map(|watch| self.watched.remove(watch)) {
+            self.gone.entry(device).or_default().push(inode);
+        }
+        self.gone.values().any(|inodes| !inodes.is_empty())
+    }
+
+    /// Takes the file of a device that has gone last.
+    pub fn take(&mut self, device: u64) -> Option<FileId> {
+        Some((device, self.gone.get_mut(&device)?.pop()?))
+    }
+}

@@ -1,0 +1,83 @@
+//! A [`Process`], as the supervisor and as the kernel know it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use crate::tracer::layout::Layout;
+use crate::tracer::race_points::Places;
+use crate::tracer::sys::Tid;
+
+/// The unit of times in `/proc`.
+pub const TICKS_PER_SECOND: u64 = 100;
+
+/// The real device and inode numbers of a file.
+pub type FileId = (u64, u64);
+
+/// How far a process is trusted. A child starts with its parent's trust, and nothing raises it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trust {
+    /// It has asked for a mount namespace, so even the first program may load a stranger's libraries.
+    Container,
+    /// It has executed another program than the first, or on another machine.
+    Program,
+    /// It may send [requests](crate::control).
+    Controller,
+}
+
+pub struct Process {
+    pub trust: Trust,
+    pub pidfd: OwnedFd,
+    /// Whether it has received SIGSTOP. The supervisor then does not run it; the kernel never sees the signal.
+    pub is_stopped: bool,
+    /// The virtual time for which its threads have run.
+    pub cpu_ns: i64,
+    /// Its executable.
+    pub program: FileId,
+    pub layout: Layout,
+    /// The kernel's `struct sigaction` for SIGTRAP, unless that is the default.
+    pub trap_action: Option<[u8; 32]>,
+    pub places: Places,
+    /// The files that it has synced.
+    pub synced: BTreeSet<FileId>,
+    /// Its position in [`super::World::costs`].
+    pub account: usize,
+    pub has_had_threads: bool,
+    /// Whether it has been sent SIGTERM.
+    pub is_asked_to_end: bool,
+    /// For a program in Go: how many of the next [naps](super::Wait::is_nap) are not stretched.
+    pub exact_naps: Option<u32>,
+    /// Whether it runs the program of its parent, and so may share memory with that.
+    pub is_fork: bool,
+    /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was pending when the supervisor last looked.
+    pub had_io_signal: Option<bool>,
+    /// The mask of each signalfd, by descriptor.
+    pub signal_files: BTreeMap<i32, u64>,
+    /// Its virtual session. All are really in one, or the kernel would share out the CPU among them at every switch of threads.
+    pub session: Tid,
+}
+
+/// Fields of the real `/proc/TID/stat`.
+pub struct Stat {
+    pub state: char,
+    pub parent: Tid,
+    pub group: Tid,
+    pub cpu_time: Duration,
+}
+
+impl Stat {
+    /// Returns `None` if the thread is gone.
+    pub fn read(tid: Tid) -> Option<Stat> {
+        let text = std::fs::read(format!("/proc/{tid}/task/{tid}/stat")).ok()?;
+        let text = String::from_utf8_lossy(&text);
+        let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
+        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
+        let state = fields.first()?.chars().next()?;
+        Some(Stat {
+            state,
+            parent: fields.get(1)?.parse().ok()?,
+            group: fields.get(2)?.parse().ok()?,
+            cpu_time: Duration::from_millis((number(11)? + number(12)?) * 1_000 / TICKS_PER_SECOND),
+        })
+    }
+}

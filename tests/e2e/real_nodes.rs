@@ -1,0 +1,78 @@
+//! What a simulated campaign tries on real nodes, and that those are as well isolated.
+
+use std::fs;
+use std::process::Command;
+
+use crate::common::{ENVIRONMENT, INVALID, finish, labrys, names_in, run};
+use crate::services::project;
+
+const IS_SIMULATED: &str = "uname -r | grep -q labrys";
+
+#[test]
+fn a_gate_finds_what_fails_only_on_real_nodes_and_keeps_their_writes_inside() {
+    let elsewhere = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let campaign =
+        "test-count = 3\nrepetitions = 1\n[campaigns.a]\ntestbed = 'sim'\ncommand = ['sh', '-e', 'test.sh']";
+    let project =
+        project(&[("gate.toml", campaign), ("only-simulated.toml", &format!("real-every = 0\n{campaign}"))]);
+    let project = project.path();
+    let escapes = format!(
+        "touch written; touch {}/written {}/written || :; [ -z \"$DATABASE_URL\" ]",
+        project.display(),
+        elsewhere.path().display()
+    );
+    for (test, gate, code, real_runs) in [
+        (&*escapes, "gate", 0, 1),
+        (IS_SIMULATED, "gate", INVALID, 1),
+        (IS_SIMULATED, "only-simulated", 0, 0),
+    ] {
+        fs::write(project.join("test.sh"), test).unwrap();
+        let gate = finish(
+            labrys(project, &format!("gate {gate}.toml --seed 1 --json")).env("DATABASE_URL", "production"),
+        )
+        .expect_code(code);
+        assert_eq!(gate.json()["summary"]["runs_on_real_nodes"], real_runs);
+    }
+    assert!(!project.join("written").exists() && names_in(elsewhere.path()).is_empty());
+}
+
+#[test]
+fn only_faults_that_real_nodes_can_have_go_there() {
+    for (nemesis, real_runs) in [("'partition', 'power-cut'", 1), ("'clock-jump-back'", 0)] {
+        let campaign = format!(
+            "testbed = 'sim'\nnodes = 3\nrate = 50.0\ntime-limit = '3s'\nnemesis-interval = '1s'\nnemesis = [{nemesis}]"
+        );
+        let project = project(&[("a.toml", &campaign)]);
+        let gate =
+            run(project.path(), "gate a.toml --seed 1 --test-count 2 --shard 2/2 --json").expect_code(0);
+        assert_eq!(gate.json()["summary"]["runs_on_real_nodes"], real_runs, "{}", gate.stderr);
+    }
+}
+
+#[test]
+fn a_failure_before_any_fault_is_tried_on_real_nodes_and_stands() {
+    for (script, words) in [
+        (&*format!("! {IS_SIMULATED}"), "on real nodes, a short run passes"),
+        ("false", "on real nodes, it fails too"),
+    ] {
+        let system = "start = ['sh', '-c', 'sh {system}/test.sh && touch ready && exec sleep 99']\nready = ['test', '-e', '{directory}/ready']";
+        let project = project(&[("test.sh", script), ("system.toml", system)]);
+        run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(INVALID).expect_words(&[words]);
+        let start = run(project.path(), "sim --seed 1 --system . --nodes 1 --workload none --nemesis pause")
+            .expect_code(ENVIRONMENT);
+        assert_eq!(start.stderr.contains("a short run passes"), script != "false", "{}", start.stderr);
+    }
+}
+
+#[test]
+fn real_nodes_inherit_no_descriptors() {
+    let project = project(&[("test.sh", "echo escaped >&9; false")]);
+    let script = format!(
+        "{} sim --seed 1 -- sh test.sh 9> outside",
+        labrys(project.path(), "sim").get_program().display()
+    );
+    finish(Command::new("sh").args(["-c", &script]).current_dir(project.path()))
+        .expect_code(INVALID)
+        .expect_words(&["it fails too"]);
+    assert_eq!(fs::read_to_string(project.path().join("outside")).unwrap(), "");
+}
