@@ -97,6 +97,7 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
         "smallest: seed ",
         "2 of 2  linearizable/",
         "smallest: seed ",
+        "deleted the nodes' data of 1 ",
         "index ",
     ];
     assert!(

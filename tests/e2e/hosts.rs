@@ -104,7 +104,7 @@ fn link_faults_reach_the_system_with_each_firewall_ip_version_and_nat() {
         site.start(&machines, 3, "--defect local-leader-read --check-quorum=false", "");
         machines.write("faults.toml", EACH_LINK_FAULT);
         let test = machines
-            .run(&format!("{ATTACH} --faults faults.toml --time-limit 13s --operation-timeout 500ms --json"));
+            .run(&format!("{ATTACH} --faults faults.toml --time-limit 13s --fail-fast=false --operation-timeout 500ms --json"));
         let run = test.expect_code(INVALID).run_directory();
         let faults = read_schedule(&run.join("internal/schedule.jsonl")).unwrap();
         assert!(faults.len() == 4 && faults.iter().all(|fault| fault.took_effect), "{faults:?}");
@@ -204,7 +204,7 @@ fn a_failure_in_the_log_of_a_killed_run_is_reported() {
     let once = "mkdir /run/raced && echo WARNING: DATA RACE; exec python3 -m http.server 8080";
     machines.write("racy.toml", &format!("start = ['sh', '-c', '{once}']\nport = 8080"));
     let series = format!(
-        "{TEST} --system racy.toml --workload none --nemesis pause --time-limit 5s --test-count 1 --resume"
+        "{TEST} --system racy.toml --workload none --nemesis pause --time-limit 5s --fail-fast=false --test-count 1 --resume"
     );
     let mut run = machines.spawn("killed", &series);
     machines.wait_for("killed/latest/history.jsonl", "nemesis", 1);
@@ -421,7 +421,8 @@ fn a_machine_that_restarts_is_not_blamed_on_the_system_and_hides_no_violation() 
         ("correct", "--nodes 1 --nemesis none --max-outage 3s --min-success-percent 90", ENVIRONMENT),
         ("defective", "--defect follower-read --faults faults.toml", INVALID),
     ] {
-        let run = machines.spawn(case, &format!("{TEST} --rate 100 --time-limit 60s {options}"));
+        let run =
+            machines.spawn(case, &format!("{TEST} --rate 100 --time-limit 60s --fail-fast=false {options}"));
         let history = format!("{case}/latest/history.jsonl");
         machines.wait_for(&history, "invoke", 200);
         machines.unplug(1);

@@ -202,3 +202,19 @@ fn some_seeds_reuse_an_inode_number_but_none_that_is_still_in_use() {
         run(project.path(), "sim --test-count 6 -- sh test.sh").expect_code(code);
     }
 }
+
+#[requires("go")]
+#[test]
+#[ignore = "compiles Go's standard library: cargo xtask test --all"]
+fn a_test_runs_although_the_cache_of_a_script_has_its_result() {
+    // Go's cache does not know that the result depends on this call.
+    let source = r#"package a
+        import ("syscall"; "testing")
+        func TestA(t *testing.T) { if syscall.Access("broken", 0) == nil { t.Fail() } }"#;
+    let script = "GOCACHE=$PWD/.cache go test -trimpath -vet=off .";
+    let project = project(&[("go.mod", "module a"), ("a_test.go", source), ("test.sh", script)]);
+    finish(Command::new("sh").arg("test.sh").current_dir(project.path())).expect_code(0);
+    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(0);
+    std::fs::write(project.path().join("broken"), "").unwrap();
+    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(INVALID);
+}

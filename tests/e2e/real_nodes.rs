@@ -76,3 +76,17 @@ fn real_nodes_inherit_no_descriptors() {
         .expect_words(&["it fails too"]);
     assert_eq!(fs::read_to_string(project.path().join("outside")).unwrap(), "");
 }
+
+#[test]
+fn a_system_that_starts_only_in_the_simulator_fails_the_gate() {
+    let system = format!(
+        "start = ['sh', '-c', '{IS_SIMULATED} && touch ready && exec sleep 99']\nready = ['test', '-e', '{{directory}}/ready']"
+    );
+    let campaign =
+        "testbed = 'sim'\nsystem = '.'\nnodes = 1\nworkload = 'none'\nnemesis = ['pause']\ntime-limit = '5s'";
+    let project = project(&[("system.toml", &system), ("a.toml", campaign)]);
+    run(project.path(), "gate a.toml --seed 1 --test-count 1").expect_code(0);
+    run(project.path(), "gate a.toml --seed 1 --test-count 2")
+        .expect_code(ENVIRONMENT)
+        .expect_words(&["real-every = 0"]);
+}

@@ -40,7 +40,7 @@ fn the_campaign_file_of_a_series_repeats_any_seed() {
     let first = run(&format!("sim --test-count 3 --keep-going {failing}"));
     let third = run("sim runs/latest/campaign.toml --seed 3");
     assert!(first.contains("seed = 1\n") && third.contains("seed = 3\n"), "{first}\n{third}");
-    assert_eq!(third, run(&format!("sim --seed 3 {failing}")));
+    assert_eq!(third, run(&format!("sim --seed 3 --fail-fast=false {failing}")));
 }
 
 #[test]

@@ -309,7 +309,9 @@ fn what_the_tests_do_after_the_last_point_is_judged() {
         + "\necho \"<testsuite><testcase name='a'/><testcase name='b'>$skipped</testcase></testsuite>\" > $1/a.xml";
     for (steps, code, words) in [
         (&*format!("{ONCE}; db RPUSH shipped $job"), INVALID, "shipped twice"),
-        ("sleep 999", UNKNOWN, "skips tests"),
+        ("sleep 999", INVALID, "never shipped"),
+        // The check waits for so slow a worker, but the test does not.
+        (&*format!("sleep 6; {ONCE}"), UNKNOWN, "skips tests"),
     ] {
         let service = service(ONCE);
         let worker = service.path().join("worker.sh");

@@ -117,7 +117,7 @@ impl Runner {
             .unwrap_or_else(|error| RunResult::failed(request.options.seed.map_or(0, |seed| seed.0), &error))
     }
 
-    /// Returns `None` if the nodes do not start, for which the sandbox or the machine may be to blame.
+    /// Returns `None` if this machine cannot set up the testbed.
     fn run_on_real_nodes(
         &self,
         request: &RunRequest,
@@ -134,16 +134,16 @@ impl Runner {
             listener(message);
         });
         let directory = lock(&directory).as_deref().and_then(|path| RunDirectory::open(path).ok());
-        let has_history =
-            directory.is_some_and(|it| it.history().metadata().is_ok_and(|file| file.len() > 0));
         let result = match called {
             Ok(result) => result,
-            Err(error) if has_history || interrupt::received().is_some() => {
-                RunResult::failed(config.seed.0, &error)
-            }
+            Err(error) if interrupt::received().is_some() => RunResult::failed(config.seed.0, &error),
+            Err(error) if directory.as_ref().is_some_and(has_begun) => RunResult::failed(
+                config.seed.0,
+                &error.context("on real nodes, which `real-every = 0` leaves out"),
+            ),
             Err(error) => {
                 listener(Message::Warning(format!(
-                    "this run is simulated, because it does not start on real nodes: {error:#}"
+                    "this run is simulated, because real nodes cannot be set up: {error:#}"
                 )));
                 return None;
             }
@@ -258,6 +258,14 @@ impl Runner {
     pub(crate) fn warn(&self, warning: &str) {
         (self.log)(&format!("labrys: warning: {warning}"));
     }
+}
+
+/// Returns whether a run has started a node or a command.
+fn has_begun(run: &RunDirectory) -> bool {
+    let nodes = std::fs::read_dir(run.nodes()).into_iter().flatten().flatten();
+    let mut records =
+        nodes.map(|node| node.path().join(labrys_testbed::lifecycle::LIFECYCLE)).chain([run.history()]);
+    records.any(|path| path.metadata().is_ok_and(|file| file.len() > 0))
 }
 
 /// Returns the number of concurrent runs. On real nodes the default is 1, because a cluster that is starved of CPU exposes fewer bugs.

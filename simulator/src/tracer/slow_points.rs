@@ -25,7 +25,7 @@ use rand::Rng as _;
 use super::clock::MILLISECOND;
 use super::instruction::{Instruction, Stepped, step};
 use super::memory::Memory;
-use super::race_points::{Modules, Places};
+use super::race_points::{Modules, Places, SIGNATURE_BYTES, signature};
 use super::random::Lots;
 use super::sys::{Event, Registers, Tid};
 use super::world::{FileId, State, World};
@@ -163,7 +163,11 @@ impl Program {
 fn find_code(tid: Tid, address: u64, code: u64) -> u64 {
     let mut near = (0..FARTHEST_MOVE_BYTES)
         .flat_map(|distance| [address.wrapping_add(distance), address.wrapping_sub(distance)]);
-    near.find(|&address| Memory(tid).word(address) == Ok(code)).unwrap_or(0)
+    near.find(|&address| signature_at(tid, address) == Some(code)).unwrap_or(0)
+}
+
+fn signature_at(tid: Tid, address: u64) -> Option<u64> {
+    Memory(tid).read(address, SIGNATURE_BYTES).ok().map(|code| signature(&code))
 }
 
 /// The programs of the nodes.
@@ -401,7 +405,7 @@ impl SlowPoints {
             world,
             tid,
             place,
-            Site::Instruction { address, code: Memory(tid).word(registers.rip).unwrap_or(0) },
+            Site::Instruction { address, code: signature_at(tid, registers.rip).unwrap_or(0) },
         )
     }
 

@@ -130,8 +130,13 @@ pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &Sys
         format!(". Other seeds add {}", not_drawn.join("; "))
     };
     if runs.len() < RECOMMENDED_RUNS {
+        let what = if runs.iter().all(TestConfig::is_lone_command) {
+            "another schedule"
+        } else {
+            "different faults, clients and options"
+        };
         println!(
-            "next    {} --test-count {RECOMMENDED_RUNS}: each seed tests different faults, clients and options{others}",
+            "next    {} --test-count {RECOMMENDED_RUNS}: each seed tests {what}{others}",
             if runs.len() == 1 { "add" } else { "raise it to" }
         );
     } else if !not_drawn.is_empty() {

@@ -224,8 +224,11 @@ impl<'a> Summary<'a> {
             let _ = writeln!(text, "runs of simulated campaigns on real nodes: {}", self.runs_on_real_nodes);
         }
         if self.not_started_on_real_nodes > 0 {
-            let _ =
-                writeln!(text, "runs that started only in the simulator: {}", self.not_started_on_real_nodes);
+            let _ = writeln!(
+                text,
+                "runs for which real nodes could not be set up: {}",
+                self.not_started_on_real_nodes
+            );
         }
         for (campaign, swept) in &self.sweeps {
             let _ = writeln!(text, "sweep of {campaign}: {swept}");

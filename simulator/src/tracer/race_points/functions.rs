@@ -36,6 +36,10 @@ const GO_PACKAGES: &str = "archive bufio bytes cmd cmp compress container contex
     errors expvar flag fmt go hash html image index internal io iter log maps math mime net os path plugin reflect \
     regexp runtime slices sort strconv strings sync syscall testing text time type unicode unique vendor weak";
 
+/// Parts of the mangled names with which Rust prints backtraces and numbers. They are most of a small program, and share nothing.
+const RUST_DIAGNOSTICS: [&str; 7] =
+    ["5gimli", "9addr2line", "12backtrace_rs", "14rustc_demangle", "11miniz_oxide", "4core3fmt", "4core3num"];
+
 #[derive(Clone, Copy)]
 pub struct Function {
     pub name_hash: u64,
@@ -191,11 +195,11 @@ fn of_symbol<'a>(symbol: &impl ObjectSymbol<'a>) -> Option<Function> {
     if symbol.kind() != SymbolKind::Text || symbol.size() == 0 {
         return None;
     }
-    Some(Function {
-        name_hash: xxh3_64(symbol.name_bytes().ok()?),
-        address: symbol.address(),
-        bytes: symbol.size(),
-    })
+    let name = symbol.name().ok()?;
+    if RUST_DIAGNOSTICS.iter().any(|part| name.contains(part)) {
+        return None;
+    }
+    Some(Function { name_hash: xxh3_64(name.as_bytes()), address: symbol.address(), bytes: symbol.size() })
 }
 
 /// Returns where the functions in Go begin, if that is certain. Since Go 1.26, their table does not say.

@@ -25,6 +25,29 @@ pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
     all.iter().filter(|it| may_race(it, has_frame_pointer)).map(Instruction::ip).collect()
 }
 
+/// So much code is enough for a [`signature`].
+pub const SIGNATURE_BYTES: u64 = 48;
+
+/// Returns the first eight bytes of some code, leaving out the distances to other code and to data, which change with each build.
+pub fn signature(code: &[u8]) -> u64 {
+    let mut decoder = Decoder::new(64, code, DecoderOptions::NONE);
+    let mut kept = Vec::new();
+    while kept.len() < 8 && decoder.can_decode() {
+        let start = decoder.position();
+        let instruction = decoder.decode();
+        let offsets = decoder.get_constant_offsets(&instruction);
+        let end = if instruction.is_ip_rel_memory_operand() {
+            start + offsets.displacement_offset()
+        } else if instruction.op0_kind() == OpKind::NearBranch64 {
+            start + offsets.immediate_offset()
+        } else {
+            decoder.position()
+        };
+        kept.extend(&code[start..end]);
+    }
+    u64::from_le_bytes(std::array::from_fn(|index| kept.get(index).copied().unwrap_or(0)))
+}
+
 /// Returns whether four bytes are how compilers usually begin a function. That saves decoding all of a large program.
 pub fn is_prologue(start: &[u8]) -> bool {
     const PROLOGUES: [&[u8]; 10] = [

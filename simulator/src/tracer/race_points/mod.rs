@@ -19,11 +19,12 @@ use rustix::io::Result;
 use self::fixed::FixedPoints;
 pub use self::functions::Modules;
 use self::functions::{Code, Coverage};
+pub use self::instructions::{SIGNATURE_BYTES, signature};
 use self::patches::Patches;
 use self::sampled::SampledPoints;
 use super::memory::Address;
 use super::random::Lots;
-use super::sys::{Readable as _, Tid};
+use super::sys::Tid;
 
 /// Where the breakpoints of a process come from. Its forks inherit this.
 #[derive(Clone)]
@@ -80,7 +81,7 @@ pub enum Passage {
     Stall(i64),
     /// It executes the original instruction, after which the breakpoint must be set again.
     Step,
-    /// The point is gone. The thread stalls before the instruction with these first bytes, if its node can afford that.
+    /// The point is gone. The thread stalls before the instruction with this [`signature`], if its node can afford that.
     MayStall { code: u64 },
     /// It goes on, since the point is gone.
     Free,
@@ -102,9 +103,12 @@ impl RacePoints {
         let passage = match &mut self.choice {
             Choice::Fixed(points) => points.hit(tid, address, now_ns, random),
             Choice::Sampled(points) => {
-                let code = if points.hit(address) { self.patches.read(tid, address, 8).ok() } else { None };
-                code.and_then(|code| u64::from_bytes(&code))
-                    .map_or(Passage::Free, |code| Passage::MayStall { code })
+                let code = if points.hit(address) {
+                    self.patches.read(tid, address, SIGNATURE_BYTES).ok()
+                } else {
+                    None
+                };
+                code.map_or(Passage::Free, |code| Passage::MayStall { code: signature(&code) })
             }
         };
         if !matches!(passage, Passage::Stall(_)) {

@@ -67,7 +67,7 @@ pub fn caches(here: &Path) -> BTreeMap<PathBuf, PathBuf> {
         [("go-build", "GOCACHE"), ("ccache", "CCACHE_DIR"), ("deno", "DENO_DIR"), ("uv", "UV_CACHE_DIR")];
     /// Those in the home directory. They are visible anyway, but their tools take locks there. Gradle's is not among
     /// them, because it has the results of tests.
-    const OF_PACKAGES: [&str; 4] = [".cargo", ".m2", ".npm", "go/pkg/mod"];
+    const OF_PACKAGES: [&str; 5] = [".cache", ".cargo", ".m2", ".npm", "go/pkg/mod"];
     let mut caches = BTreeMap::new();
     for (name, variable) in OF_COMPILERS {
         let real = std::env::var_os(variable)

@@ -189,6 +189,7 @@ impl Cluster {
         }
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         environment.extend(pytest_options(&words, &environment, &output)?);
+        environment.push(fresh_go_debug(&environment)?);
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
         let replies = Replies::watch().context("watching for replies to the command")?;
@@ -277,6 +278,16 @@ impl Cluster {
         Ok(outputs?.contains("\"antithesis_setup\"")
             || !roles.is_empty() && roles.values().all(|role| role.system.is_some()))
     }
+}
+
+/// Returns a value of `GODEBUG` that no earlier execution has had. Go ignores settings that it does not know, but caches the result of a
+/// test only for the same value. So the tests run, whichever script starts them and wherever its cache is.
+fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> {
+    const NAME: &str = "GODEBUG";
+    let described = environment.iter().rfind(|(name, _)| name == NAME).map(|(_, value)| value.clone());
+    let mut settings = Vec::from_iter(described.or_else(|| std::env::var(NAME).ok()));
+    settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
+    Ok((NAME.to_owned(), settings.join(",")))
 }
 
 /// Appends the stacks of the threads in a deadlock to a log, if there was one. Returns the distinct places at which they waited.
