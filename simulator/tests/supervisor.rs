@@ -131,14 +131,16 @@ fn the_seed_decides_everything_that_varies() {
         assert_ne!(ours, theirs);
     }
     let difference = first_difference(&first.trace(), &other.trace()).unwrap().unwrap();
-    assert!(difference.index > 0 && difference.to_string().contains(" on 10.0.0.254 at "), "{difference}");
+    // Even the id of the first thread differs.
+    assert!(difference.index == 0 && difference.to_string().contains(" on 10.0.0.254 at "), "{difference}");
 }
 
 #[test]
 #[requires("/usr/bin/python3")]
 fn what_cannot_be_run_ends_the_run_with_its_name() {
     let error = |case| Run::new(1, &["effects.py", case]).result.unwrap_err();
-    let thread = "python3 (thread 2 on 10.0.0.254)".to_owned();
+    // The seed decides the first process id.
+    let thread = "python3 (thread 1670 on 10.0.0.254)".to_owned();
     assert_eq!(error("block_in_the_kernel"), Error::Blocked { thread, call: "openat2".to_owned() });
     assert_eq!(error("wait_for_ever"), Error::Deadlock);
 }
@@ -200,6 +202,9 @@ fn the_digest_covers_arguments_and_results() {
     assert_eq!(original, digest("0 05"));
     assert_ne!(original, digest("0 6"), "only an argument differs");
     assert_ne!(original, digest("1 5"), "only a result differs");
+    let [first, other] =
+        ["0 5", "0 6"].map(|numbers| Run::new(1, &["effects.py", "read_part_of_a_file", numbers]));
+    assert!(first_difference(&first.trace(), &other.trace()).unwrap().unwrap().index > 0);
 }
 
 /// Returns the tests of a module of CPython that have passed, from the file that `cpython.py` writes.

@@ -60,7 +60,7 @@ def container():
     for name, line in [("setgroups", b"deny"), ("uid_map", b"0 0 1"), ("gid_map", b"0 0 1")]:
         os.write(os.open("/proc/self/" + name, os.O_WRONLY), line)
 
-    for path in [f"/proc/{pid}/{name}" for pid in [1, 2] for name in ["mem", "environ", "fd/1", "root", "cwd", "exe", "ns/mnt"]]:
+    for path in [f"/proc/{pid}/{name}" for pid in [1, os.getppid()] for name in ["mem", "environ", "fd/1", "root", "cwd", "exe", "ns/mnt"]]:
         attack(os.open, path, os.O_RDONLY)
     bind("/proc/version", "/proc/1/maps")
     attack(open("/proc/1/maps").read)

@@ -22,6 +22,9 @@ use crate::tracer::sys::Tid;
 /// A seed arms one instruction in so many. Many points shuffle a small test. Few leave time for the later tests of a suite.
 const ARMED_ONE_IN: [u32; 4] = [1, 4, 16, 64];
 
+/// A stall before such a store shows best in the seeds where few others drive the threads apart.
+const SHARED_STORE_ONE_IN: u32 = 2;
+
 /// A tiny program has a place in every 20 bytes or so. A seed arms at least about five of them.
 const MIN_BYTES_PER_SHARE: u64 = 200;
 
@@ -68,6 +71,8 @@ impl FixedPoints {
             let Ok(code) = patches.read(tid, function.address, function.bytes) else { continue };
             for address in instructions::that_may_race(&code, function.address) {
                 let scale_ns = MIN_SCALE_NS << random.random_range(0..=MAX_DOUBLINGS);
+                let is_likely = instructions::is_shared_store(&code[(address - function.address) as usize..]);
+                let one_in = if is_likely { one_in.min(SHARED_STORE_ONE_IN) } else { one_in };
                 if random.random_ratio(1, one_in) && patches.set(tid, address) {
                     armed.points.insert(address, Point { scale_ns, hits: 0 });
                 }

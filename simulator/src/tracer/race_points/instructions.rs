@@ -25,6 +25,13 @@ pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
     all.iter().filter(|it| may_race(it, has_frame_pointer)).map(Instruction::ip).collect()
 }
 
+/// Returns whether `code` begins with an atomic store, or a store to a global variable. Few instructions are, and most of those are shared.
+pub fn is_shared_store(code: &[u8]) -> bool {
+    let instruction = Decoder::new(64, code, DecoderOptions::NONE).decode();
+    let is_global = instruction.op0_kind() == OpKind::Memory && instruction.is_ip_rel_memory_operand();
+    instruction.mnemonic() == Mnemonic::Xchg || instruction.mnemonic() == Mnemonic::Mov && is_global
+}
+
 /// So much code is enough for a [`signature`].
 pub const SIGNATURE_BYTES: u64 = 48;
 
