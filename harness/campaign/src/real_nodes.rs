@@ -10,8 +10,8 @@ use crate::configure;
 
 /// Returns the configuration for real nodes, unless the campaign needs the simulator or this machine lacks one of its faults.
 pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
-    let needs_virtual_time =
-        options.date.is_some() || options.link_latency.is_some() || options.sync_latency.is_some();
+    let is_slow = options.link_latency.max(options.sync_latency).is_some_and(|latency| !latency.is_zero());
+    let needs_virtual_time = is_slow || options.date.as_ref().is_some_and(|date| !date.is_empty());
     if !options.capabilities().replays || options.failure.is_some() || needs_virtual_time {
         return None;
     }

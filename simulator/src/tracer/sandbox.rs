@@ -256,12 +256,13 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
     }
     for (number, inside) in config.caches.keys().enumerate() {
         let layers = layers_of_cache(number);
-        // Without its cache, a build only takes longer.
-        let is_mounted = mount_overlay(&format!("{layers}/lower"), &layers, inside).is_ok();
-        // Go's cache also has the results of tests. It ignores those from before this time, and so runs the tests.
-        if is_mounted && inside.ends_with("go-build") {
-            std::fs::write(inside.join("testexpire.txt"), format!("{}\n", i64::MAX))?;
+        // Go's cache also has the results of tests. It ignores those from before this time, even if a script sets its own `GODEBUG`.
+        if inside.ends_with("go-build") {
+            std::fs::create_dir_all(format!("{layers}/changes"))?;
+            std::fs::write(format!("{layers}/changes/testexpire.txt"), format!("{}\n", i64::MAX))?;
         }
+        // Without its cache, a build only takes longer.
+        let _ = mount_overlay(&format!("{layers}/lower"), &layers, inside);
     }
     let count = processors(config);
     (0..count).try_for_each(|cpu| std::fs::create_dir_all(format!("/sys/devices/system/cpu/cpu{cpu}")))?;

@@ -10,6 +10,7 @@
 //! the testbed only through the trait [`Trials`], which [`Shrinker`] implements.
 
 mod cause;
+mod fault_lists;
 mod reductions;
 mod shrinker;
 
@@ -23,7 +24,7 @@ use labrys_reports::cause::Rate;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use shrinker::with_faults_of;
+pub(crate) use fault_lists::with_faults_of;
 pub use shrinker::{Explained, Reproduced, Shrinker};
 
 /// Limits on the effort of shrinking.

@@ -37,8 +37,15 @@ const GO_PACKAGES: &str = "archive bufio bytes cmd cmp compress container contex
     regexp runtime slices sort strconv strings sync syscall testing text time type unicode unique vendor weak";
 
 /// Parts of the mangled names with which Rust prints backtraces and numbers. They are most of a small program, and share nothing.
-const RUST_DIAGNOSTICS: [&str; 7] =
-    ["5gimli", "9addr2line", "12backtrace_rs", "14rustc_demangle", "11miniz_oxide", "4core3fmt", "4core3num"];
+const RUST_DIAGNOSTICS: [&str; 7] = [
+    "5gimli",
+    "9addr2line",
+    "12backtrace_rs",
+    "14rustc_demangle",
+    "11miniz_oxide",
+    "_ZN4core3fmt",
+    "_ZN4core3num",
+];
 
 #[derive(Clone, Copy)]
 pub struct Function {

@@ -65,13 +65,14 @@ pub fn caches(here: &Path) -> BTreeMap<PathBuf, PathBuf> {
     /// Those in `XDG_CACHE_HOME`, each with the variable that can move it.
     const OF_COMPILERS: [(&str, &str); 4] =
         [("go-build", "GOCACHE"), ("ccache", "CCACHE_DIR"), ("deno", "DENO_DIR"), ("uv", "UV_CACHE_DIR")];
-    /// Those in the home directory. They are visible anyway, but their tools take locks there. Gradle's is not among
-    /// them, because it has the results of tests.
-    const OF_PACKAGES: [&str; 5] = [".cache", ".cargo", ".m2", ".npm", "go/pkg/mod"];
+    /// Those in the home directory. They are visible anyway, but their tools take locks there.
+    const OF_PACKAGES: [&str; 5] = [".cargo", ".gradle", ".m2", ".npm", "go/pkg/mod"];
     let mut caches = BTreeMap::new();
     for (name, variable) in OF_COMPILERS {
         let real = std::env::var_os(variable)
             .map_or_else(|| labrys_catalog::cache().with_file_name(name), PathBuf::from);
+        // A script may name it by its usual path.
+        caches.insert(places::inside(&real, here), real.clone());
         caches.insert(Path::new(places::MOVED).join("cache").join(name), real);
     }
     if let Some(home) = std::env::var_os("HOME") {
@@ -81,7 +82,7 @@ pub fn caches(here: &Path) -> BTreeMap<PathBuf, PathBuf> {
                 .map(|real| (places::inside(&real, here), real)),
         );
     }
-    caches.retain(|_, real| real.is_absolute() && real.is_dir());
+    caches.retain(|_, real| real.is_absolute() && real.is_dir() && !here.starts_with(real));
     caches
 }
 

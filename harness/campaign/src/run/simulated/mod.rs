@@ -97,6 +97,10 @@ fn execute(
             first.directory.clear().context("emptying the run directory")?;
             first.directory.write_config(config)?;
             (summary, recorded) = first.perform(&|_| ())?;
+            let is_same = outcome_of(first, config, system, recorded.clone())? == outcome;
+            if !is_same && outcome.0 != Validity::Valid {
+                return Err(ErrorKind::Undecided.wrap(anyhow::anyhow!("the command has busy loops, and has ended differently after it had twice not passed. Repeat the run")));
+            }
         } else {
             let warning = "the command ends differently if its busy loops are slowed down. The verdict is that at full speed";
             tell(Message::Warning(warning.to_owned()));

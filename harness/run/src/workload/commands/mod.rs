@@ -47,7 +47,7 @@ pub(crate) struct Commands {
     is_over: AtomicBool,
     /// Whether a point of a sweep has had its fault, but not its judgement.
     awaits_judgement: AtomicBool,
-    /// Whether the last judgement has passed, and so has run the tests after its check.
+    /// Whether the tests have run again after the last check.
     has_unchecked_work: AtomicBool,
 }
 

@@ -1,0 +1,102 @@
+//! Turns the faults of a plan or of a recorded run into a list, which can be shrunk.
+
+use labrys_harness::config::TestConfig;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_host::NodeCommandName;
+use labrys_nemesis::{
+    Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
+};
+
+use super::with_faults;
+
+pub(super) fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {
+    // A run without faults has no such file.
+    let path = directory.schedule();
+    Ok(if path.exists() { read_schedule(&path)? } else { Vec::new() })
+}
+
+/// Returns the plan of `config` as an explicit list. A plan may name a standard command that the system lacks, but a list may not, so such
+/// a command is replaced by one that the system has.
+pub(super) fn planned(config: &TestConfig) -> anyhow::Result<Vec<TimedFault>> {
+    let defined = crate::configure(&config.to_options(), config.seed)?.1.standard_commands(config);
+    let runnable = |mut planned: Scheduled| {
+        if let Fault::Application { command, .. } = &mut planned.fault
+            && NodeCommandName::STANDARD.contains(command)
+            && !defined.contains(command)
+        {
+            command.clone_from(defined.first()?);
+        }
+        Some(TimedFault::from(planned))
+    };
+    Ok(labrys_harness::faults::planned(config)?.schedule.faults.into_iter().filter_map(runnable).collect())
+}
+
+/// Returns `config` with an explicit list of the faults in `schedule`. Random targets become the nodes that were hit. Targets such as
+/// `leader` stay, because another node may lead in the next run.
+pub(super) fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
+    let faults = schedule.into_iter().filter_map(|fault| {
+        let mut planned = fault.planned?;
+        // Keep the command that ran. The plan may have `any-command` or `any-failpoint`, or a command that the system lacks.
+        if let (Fault::Application { command, .. }, Fault::Application { command: ran, .. }) =
+            (&mut planned.fault, &fault.resolved)
+        {
+            command.clone_from(ran);
+        }
+        if !is_relative_to_leader(&planned) {
+            planned.fault = fault.resolved.into();
+        }
+        Some(planned)
+    });
+    let mut faults: Vec<Scheduled> = faults.collect();
+    faults.sort_by_key(|fault| fault.id);
+    with_faults(config, faults.into_iter().map(TimedFault::from).collect())
+}
+
+/// Returns `config` with faults that no longer depend on its seed: those that it lists, or else those of `run`.
+pub(crate) fn with_faults_of(config: &TestConfig, run: &RunDirectory) -> anyhow::Result<TestConfig> {
+    Ok(if config.faults.0.is_empty() { explicit(config, schedule(run)?) } else { config.clone() })
+}
+
+fn is_relative_to_leader(planned: &Scheduled) -> bool {
+    fn mentions_leader(target: &Target) -> bool {
+        match target {
+            Target::Leader | Target::Followers | Target::NotLeader | Target::Primaries => true,
+            Target::Of(quantity, of) => *quantity == Quantity::Leader || mentions_leader(of),
+            Target::Combined(first, _, second) => mentions_leader(first) || mentions_leader(second),
+            _ => false,
+        }
+    }
+    // The faults of a sequence identify nodes relative to the leader.
+    planned.sequence_at_ms.is_some()
+        || planned.fault.target().is_some_and(mentions_leader)
+        || matches!(&planned.fault, Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority)
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_harness::config::TestOptions;
+    use std::fs;
+    use std::path::Path;
+
+    use labrys_seed::Seed;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_becomes_a_list_with_only_the_commands_that_the_system_has() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("system.toml");
+        let description = "summary = 'a'\nstart = ['db']\nport = 1\nclient = ['db-client']\ncommands.by-name.defrag = ['db-ctl']";
+        fs::write(&file, description).expect("written");
+        let toml = format!("system = '{}'\nnemesis = ['application=1s']\ntime-limit = '1m'", file.display());
+        let options = TestOptions::parse(&toml, Path::new("test.toml")).expect("options");
+        let (config, system) = crate::configure(&options, Seed(1)).expect("a configuration");
+        let faults = planned(&config).expect("a list");
+        assert_eq!(
+            faults.len(),
+            labrys_harness::faults::planned(&config).expect("a plan").schedule.faults.len()
+        );
+        assert!(faults.len() > 10, "{faults:?}");
+        system.check(&with_faults(&config, faults)).expect("the system has every command in the list");
+    }
+}
