@@ -256,10 +256,10 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
     }
     for (number, inside) in config.caches.keys().enumerate() {
         let layers = layers_of_cache(number);
-        // Go's cache also has the results of tests. It ignores those from before this time, even if a script sets its own `GODEBUG`.
-        if inside.ends_with("go-build") {
-            std::fs::create_dir_all(format!("{layers}/changes"))?;
-            std::fs::write(format!("{layers}/changes/testexpire.txt"), format!("{}\n", i64::MAX))?;
+        for (_, name, content) in RERUN_TESTS.iter().filter(|(cache, ..)| inside.ends_with(cache)) {
+            let file = Path::new(&layers).join("changes").join(name);
+            std::fs::create_dir_all(file.with_file_name(""))?;
+            std::fs::write(file, content)?;
         }
         // Without its cache, a build only takes longer.
         let _ = mount_overlay(&format!("{layers}/lower"), &layers, inside);
@@ -271,6 +271,17 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         .iter()
         .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
 }
+
+/// Some tools remember that a test has passed. For the cache of each: the name and content of a file that makes it run the tests again.
+const RERUN_TESTS: [(&str, &str, &str); 2] = [
+    // Results from before this time do not count, even if a script sets its own `GODEBUG`.
+    ("go-build", "testexpire.txt", "9223372036854775807\n"),
+    (
+        ".gradle",
+        "init.d/labrys.gradle",
+        "allprojects { tasks.withType(Test) { outputs.upToDateWhen { false }; outputs.cacheIf { false } } }\n",
+    ),
+];
 
 fn layers_of_cache(number: usize) -> String {
     format!("{}/layers/{number}", places::MOVED)
