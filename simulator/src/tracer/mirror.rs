@@ -67,7 +67,7 @@ impl Mirror {
                 };
             let mut copy = File::options().create(true).append(true).open(self.outside.join(name))?;
             inside.seek(SeekFrom::Start(copy.metadata()?.len()))?;
-            io::copy(&mut inside, &mut copy)?;
+            super::sys::copy(&mut inside, &mut copy)?;
         }
         Ok(())
     }

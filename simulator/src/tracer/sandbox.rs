@@ -395,6 +395,6 @@ fn copy_sparsely(from: &File, to: &mut File) -> io::Result<()> {
         end = seek(from, SeekFrom::Hole(start))?;
         seek(from, SeekFrom::Start(start))?;
         seek(&*to, SeekFrom::Start(start))?;
-        io::copy(&mut from.take(end - start), to)?;
+        sys::copy(&mut from.take(end - start), to)?;
     }
 }

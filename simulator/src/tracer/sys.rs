@@ -357,6 +357,11 @@ pub fn start_ticks(interval: Duration) -> Result<()> {
     checked(unsafe { libc::syscall(libc::SYS_setitimer, libc::ITIMER_REAL, &raw const timer, 0) }).map(drop)
 }
 
+/// Like [`io::copy`], but survives a [tick](start_ticks). For two files, that function calls sendfile(2), and does not retry `EINTR`.
+pub fn copy(from: &mut dyn io::Read, to: &mut dyn io::Write) -> io::Result<u64> {
+    io::copy(&mut io::BufReader::with_capacity(64 * 1024, from), to)
+}
+
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Catches SIGINT and SIGTERM for [`take_interrupt`].
