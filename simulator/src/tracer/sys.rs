@@ -550,3 +550,35 @@ pub fn cpu_time(process: Tid) -> Result<Duration> {
     checked(unsafe { libc::clock_gettime(clock, &raw mut time) }.into())?;
     Ok(Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Seek as _;
+
+    use super::*;
+
+    #[test]
+    fn signals_do_not_interrupt_a_copy() {
+        const BYTES: u64 = 1 << 20;
+        extern "C" fn ignore(_: c_int) {}
+        catch(libc::SIGALRM, ignore).unwrap();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let copier = std::thread::spawn(move || {
+            sender.send(rustix::thread::gettid().as_raw_nonzero().get()).unwrap();
+            let [mut from, mut to] = [(); 2].map(|()| tempfile::tempfile_in("/dev/shm").unwrap());
+            from.set_len(BYTES).unwrap();
+            for _ in 0..500 {
+                from.rewind().and_then(|()| to.rewind()).unwrap();
+                assert_eq!(copy(&mut from, &mut to).unwrap(), BYTES);
+            }
+        });
+        // The signal of `start_ticks` would go to the main thread.
+        let thread = receiver.recv().unwrap();
+        while !copier.is_finished()
+            && kill(std::process::id().cast_signed(), Some(thread), libc::SIGALRM).is_ok()
+        {
+            std::thread::sleep(Duration::from_micros(10));
+        }
+        copier.join().unwrap();
+    }
+}
