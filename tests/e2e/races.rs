@@ -5,7 +5,7 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, UNKNOWN, finish, labrys, names_in, run};
+use crate::common::{INVALID, UNKNOWN, USAGE, finish, labrys, names_in, run};
 use crate::services::project;
 
 fn compile(directory: &Path, options: &str) {
@@ -217,4 +217,51 @@ fn a_test_runs_although_the_cache_of_a_script_has_its_result() {
     run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(0);
     std::fs::write(project.path().join("broken"), "").unwrap();
     run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(INVALID);
+}
+
+#[test]
+fn tools_are_told_to_ignore_cached_passes() {
+    let script = "set -ex; [ $NX_SKIP_NX_CACHE,$TURBO_FORCE = true,true ]; test -s $HOME/moved/testexpire.txt
+        test -s $GRADLE_USER_HOME/init.d/labrys.gradle; test -s .cache/gradle/init.d/labrys.gradle";
+    let (project, home) = (project(&[("test.sh", script), ("build.gradle", "")]), project(&[]));
+    let (gradle, go) = (project.path().join(".cache/gradle"), home.path().join("moved"));
+    for directory in [&gradle.join("caches"), &gradle.join("native"), &home.path().join(".gradle"), &go] {
+        std::fs::create_dir_all(directory).unwrap();
+    }
+    finish(labrys(project.path(), "sim -- sh test.sh").env("HOME", home.path()).env("GOCACHE", go))
+        .expect_code(0);
+    assert!(!gradle.join("init.d").exists());
+}
+
+#[test]
+fn a_cached_pass_is_refused() {
+    for (line, option) in [
+        ("//:a    (cached) PASSED in 0.0s", "--nocache_test_results"),
+        ("> Task :app:test FROM-CACHE", "--rerun-tasks"),
+    ] {
+        let project = project(&[("output", line)]);
+        run(project.path(), "sim -- cat output").expect_code(USAGE).expect_words(&[option]);
+    }
+}
+
+#[requires("gradle", "javac", "/usr/share/java/junit4.jar")]
+#[test]
+#[ignore = "takes over a minute: cargo xtask test --all"]
+fn gradle_runs_a_test_although_its_cache_has_the_result() {
+    let build = "apply plugin: 'java'
+        sourceSets.test.java { srcDirs = ['.']; include 'ATest.java' }
+        dependencies { testImplementation files('/usr/share/java/junit4.jar') }";
+    let source = r#"public class ATest { @org.junit.Test public void a() { assert !new java.io.File("broken").exists(); } }"#;
+    let script = "gradle --gradle-user-home .home --offline --no-daemon --build-cache test";
+    let project = project(&[
+        ("build.gradle", build),
+        ("settings.gradle", "rootProject.name = 'a'"),
+        ("ATest.java", source),
+        ("test.sh", script),
+    ]);
+    finish(Command::new("sh").arg("test.sh").current_dir(project.path())).expect_code(0);
+    std::fs::write(project.path().join("broken"), "").unwrap();
+    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(INVALID);
+    let log = std::fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log"));
+    assert!(log.unwrap().contains("ATest > a FAILED"));
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::observer::AssertionOutcome;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
-use labrys_simulator::control;
+use labrys_simulator::{control, places};
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK, SIGKILL};
@@ -41,6 +41,15 @@ if (process.env.NODE_TEST_CONTEXT && !process.env.LABRYS_CRASH_REPORT) {
     fs.writeFileSync(file, '<testsuite><error/></testsuite>');
     process.on('beforeExit', remove).on('exit', code => code || remove());
 }";
+
+/// The variables that make Nx and Turborepo run tasks whose results they have cached.
+const RERUN_TASKS: [&str; 2] = ["NX_SKIP_NX_CACHE", "TURBO_FORCE"];
+
+/// What a tool prints if it takes a test's result from its cache, and the option that prevents that. No variable does.
+const CACHED_PASSES: [(&str, &str); 2] = [
+    ("(cached) PASSED", "Bazel the option --nocache_test_results"),
+    (":test FROM-CACHE", "Gradle the option --rerun-tasks"),
+];
 
 /// A directory that may have commands.
 pub(crate) struct Place {
@@ -178,6 +187,12 @@ impl Cluster {
             environment(&self.system.description, &output, &variables),
         );
         refuse_idle(&words)?;
+        // In the sandbox every user is root, and Java takes the home directory from /etc/passwd.
+        if places::is_in_sandbox()
+            && let Ok(home) = std::env::var("HOME")
+        {
+            environment.insert(0, ("GRADLE_USER_HOME".to_owned(), format!("{home}/.gradle")));
+        }
         if starts_tests_of_node(&words) {
             words.insert(1, NODE_CRASH_REPORTS.to_owned());
         }
@@ -190,6 +205,7 @@ impl Cluster {
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         environment.extend(pytest_options(&words, &environment, &output)?);
         environment.push(fresh_go_debug(&environment)?);
+        environment.extend(RERUN_TASKS.map(|name| (name.to_owned(), "true".to_owned())));
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
         let replies = Replies::watch().context("watching for replies to the command")?;
@@ -203,6 +219,7 @@ impl Cluster {
         let text = fs::read(&log)?;
         // Reports show each log, so only a command that has failed keeps one of its own.
         if exit_code == Some(0) {
+            refuse_cached_pass(&String::from_utf8_lossy(&text))?;
             File::options()
                 .create(true)
                 .append(true)
@@ -288,6 +305,14 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
     let mut settings = Vec::from_iter(described.or_else(|| std::env::var(NAME).ok()));
     settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
     Ok((NAME.to_owned(), settings.join(",")))
+}
+
+/// Refuses a command whose output shows one of the [`CACHED_PASSES`].
+fn refuse_cached_pass(output: &str) -> Result<()> {
+    if let Some((sign, remedy)) = CACHED_PASSES.iter().find(|(sign, _)| output.contains(sign)) {
+        bail!(invalid("command", format!("it printed `{sign}`, so a test did not run. Give {remedy}")));
+    }
+    Ok(())
 }
 
 /// Appends the stacks of the threads in a deadlock to a log, if there was one. Returns the distinct places at which they waited.
