@@ -3,12 +3,34 @@
 Labrys starts a node under a new ID and then adds it. etcd chooses the ID itself, and a node must be added before it starts. So here a voter's
 ID is derived from its node and etcd's ID, a newcomer's is always NEW (etcd allows one learner at a time), and `join` waits until its node has been added.
 """
-# This runs hundreds of times in a test, and importing `http.client` would take most of that time.
-import _socket, json, os, sys, time
+# This runs hundreds of times in a test, and importing `http.client`, `json` or `os` would take most of that time.
+import _json, _socket, posix, sys, time
 
 NEW = 10**6
 address, initial, data, command, *arguments = sys.argv[1:]
 names = {url: name for name, url in (member.split("=") for member in initial.split(","))}
+
+class JsonOptions:
+    """The defaults of `json.JSONDecoder`."""
+    strict, object_hook, object_pairs_hook = True, None, None
+    parse_int, parse_float, parse_constant = int, float, float
+
+def from_json(text):
+    try:
+        return _json.make_scanner(JsonOptions)(text, 0)[0]
+    except Exception:
+        # The scanner needs `json` to raise a ValueError, e.g. for a reply that was cut off.
+        import json
+        return json.loads(text)
+
+def to_json(value):
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{to_json(key)}: {to_json(item)}" for key, item in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(to_json, value)) + "]"
+    if isinstance(value, str):
+        return _json.encode_basestring_ascii(value)
+    return "null" if value is None else str(value).lower()
 
 def peer_url(host):
     return f"http://{host}:2380"
@@ -17,7 +39,7 @@ def host_of(url):
     return url.split("/")[2].split(":")[0]
 
 def call(path, host=address, **request):
-    body, connection = json.dumps(request), _socket.socket()
+    body, connection = to_json(request), _socket.socket()
     try:
         connection.settimeout(1)
         connection.connect((host.encode(), 2379))
@@ -27,7 +49,7 @@ def call(path, host=address, **request):
         connection.close()
     if not head.startswith("HTTP/1.0 200"):
         raise OSError(reply)
-    return json.loads(reply)
+    return from_json(reply)
 
 def members(host=address):
     """Returns etcd's members by their IDs in Labrys."""
@@ -36,7 +58,7 @@ def members(host=address):
     return {NEW if member.get("isLearner") else voter_id(member): member for member in listed}
 
 def has_log():
-    return os.path.isdir(f"{data}/member/wal")
+    return posix.access(f"{data}/member/wal", posix.F_OK)
 
 def list_members():
     listed, status = members(), call("maintenance/status")
@@ -66,7 +88,7 @@ def join(line):
                 if has_log() or status not in (0, 1):
                     sys.exit(status)
         time.sleep(0.1)
-    os.execv(line[0], line)
+    posix.execv(line[0], line)
 
 def change(action, number):
     if action == "demote":
@@ -80,9 +102,9 @@ if command == "join":
     join(arguments)
 try:
     if command == "list":
-        print(json.dumps(list_members()))
+        print(to_json(list_members()))
     elif command == "identify":
-        print(json.dumps({"id": NEW if not has_log() or call("maintenance/status").get("isLearner") else list_members()["node"]}))
+        print(to_json({"id": NEW if not has_log() or call("maintenance/status").get("isLearner") else list_members()["node"]}))
     elif command == "add":
         call("cluster/member/add", peerURLs=[peer_url(arguments[0])], isLearner=True)
     elif "=" in command:
