@@ -36,16 +36,9 @@ const GO_PACKAGES: &str = "archive bufio bytes cmd cmp compress container contex
     errors expvar flag fmt go hash html image index internal io iter log maps math mime net os path plugin reflect \
     regexp runtime slices sort strconv strings sync syscall testing text time type unicode unique vendor weak";
 
-/// Parts of the mangled names with which Rust prints backtraces and numbers. They are most of a small program, and share nothing.
-const RUST_DIAGNOSTICS: [&str; 7] = [
-    "5gimli",
-    "9addr2line",
-    "12backtrace_rs",
-    "14rustc_demangle",
-    "11miniz_oxide",
-    "_ZN4core3fmt",
-    "_ZN4core3num",
-];
+/// Parts of the mangled names with which Rust prints backtraces. They are most of a small program, and share nothing.
+const RUST_DIAGNOSTICS: [&str; 5] =
+    ["5gimli", "9addr2line", "12backtrace_rs", "14rustc_demangle", "11miniz_oxide"];
 
 #[derive(Clone, Copy)]
 pub struct Function {
@@ -203,10 +196,18 @@ fn of_symbol<'a>(symbol: &impl ObjectSymbol<'a>) -> Option<Function> {
         return None;
     }
     let name = symbol.name().ok()?;
-    if RUST_DIAGNOSTICS.iter().any(|part| name.contains(part)) {
+    if RUST_DIAGNOSTICS.iter().any(|part| name.contains(part)) || is_rust_formatting(name) {
         return None;
     }
     Some(Function { name_hash: xxh3_64(name.as_bytes()), address: symbol.address(), bytes: symbol.size() })
+}
+
+/// Returns whether a mangled name is defined in `core::fmt` or `core::num`. A user's function may mention them too, as in `impl Display`.
+fn is_rust_formatting(name: &str) -> bool {
+    // In the v0 mangling, which the standard library has, the defining crate is the first: `Cs`, a hash, `_` and its name.
+    let v0_path = || Some(name.strip_prefix("_R")?.split_once("Cs")?.1.split_once('_')?.1);
+    let path = name.strip_prefix("_ZN").or_else(v0_path);
+    path.is_some_and(|path| path.starts_with("4core3fmt") || path.starts_with("4core3num"))
 }
 
 /// Returns where the functions in Go begin, if that is certain. Since Go 1.26, their table does not say.
@@ -253,6 +254,16 @@ fn is_of_go_user(name: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn only_the_formatting_of_rust_itself_is_left_out() {
+        use super::is_rust_formatting;
+        assert!(is_rust_formatting("_ZN4core3fmt5Write9write_fmt17h0ac6030c06df161dE"));
+        assert!(is_rust_formatting("_RNvMsa_NtCsgEmfK2I1SDS_4core3fmtNtB5_9Formatter12pad_integral"));
+        assert!(!is_rust_formatting(
+            "_RNvXs0_CsgY6Mt91CT9J_4shopNtB5_4CartNtNtCsgEmfK2I1SDS_4core3fmt7Display3fmt"
+        ));
+    }
+
     #[test]
     fn the_standard_library_of_go_is_left_out() {
         for name in
