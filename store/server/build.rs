@@ -34,4 +34,48 @@ fn main() {
         .method(method("read", "Read", "crate::api::ReadRequest", page).build())
         .method(method("commit", "Commit", "crate::api::CommitRequest", timestamp).build());
     Builder::new().compile(&[service.build(), gateway.build()]);
+    Builder::new().compile(&services_of_etcd());
+}
+
+fn services_of_etcd() -> [Service; 6] {
+    let method = |name: &str, route: &str, request: &str, reply: &str| {
+        let [request, reply] = [request, reply].map(|message| format!("crate::api::etcd::{message}"));
+        method(name, route, &request, &reply).codec_path("tonic_prost::ProstCodec")
+    };
+    let service = |package: &str, name: &str, methods: Vec<MethodBuilder>| {
+        let empty = Service::builder().package(package).name(name);
+        methods.into_iter().fold(empty, |service, method| service.method(method.build())).build()
+    };
+    let kv = vec![
+        method("range", "Range", "RangeRequest", "RangeResponse"),
+        method("put", "Put", "PutRequest", "PutResponse"),
+        method("delete_range", "DeleteRange", "DeleteRangeRequest", "DeleteRangeResponse"),
+        method("txn", "Txn", "TxnRequest", "TxnResponse"),
+        method("compact", "Compact", "CompactionRequest", "HeaderResponse"),
+    ];
+    let watch =
+        method("watch", "Watch", "WatchRequest", "WatchResponse").client_streaming().server_streaming();
+    let lease = vec![
+        method("grant", "LeaseGrant", "LeaseGrantRequest", "LeaseResponse"),
+        method("revoke", "LeaseRevoke", "LeaseReference", "HeaderResponse"),
+        method("keep_alive", "LeaseKeepAlive", "LeaseReference", "LeaseResponse")
+            .client_streaming()
+            .server_streaming(),
+        method("time_to_live", "LeaseTimeToLive", "LeaseTimeToLiveRequest", "LeaseTimeToLiveResponse"),
+        method("list", "LeaseLeases", "Empty", "LeaseLeasesResponse"),
+    ];
+    let members = method("member_list", "MemberList", "MemberListRequest", "MemberListResponse");
+    let maintenance = vec![
+        method("status", "Status", "Empty", "StatusResponse"),
+        method("snapshot", "Snapshot", "Empty", "SnapshotResponse").server_streaming(),
+    ];
+    let health = method("check", "Check", "HealthCheckRequest", "HealthCheckResponse");
+    [
+        service("etcdserverpb", "KV", kv),
+        service("etcdserverpb", "Watch", vec![watch]),
+        service("etcdserverpb", "Lease", lease),
+        service("etcdserverpb", "Cluster", vec![members]),
+        service("etcdserverpb", "Maintenance", maintenance),
+        service("grpc.health.v1", "Health", vec![health]),
+    ]
 }

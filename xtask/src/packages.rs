@@ -20,6 +20,7 @@ const FOR_TESTS: &[Package] = &[
     ("chromium", "chromium"),
     ("curl", "curl"),
     ("e2fsprogs", "mkfs.ext4"),
+    ("etcd-client", "etcdctl"),
     ("faketime", "faketime"),
     ("jq", "jq"),
     ("nftables", "nft"),

@@ -21,7 +21,7 @@ pub enum Exit {
     Listen = 3,
     /// The data directory is in use, is inaccessible, or belongs to another node or format version.
     DataDir = 4,
-    /// The log or a snapshot is corrupt, incomplete, or in another format version.
+    /// The log, a snapshot or a backup is corrupt, incomplete, or in another format version.
     Corrupt = 5,
     /// The disk is full.
     DiskFull = 6,
@@ -89,6 +89,7 @@ impl From<&StartError> for Exit {
                 | labrys_raft::StartError::AppliedBeyondLog { .. },
             ) => Exit::Corrupt,
             StartError::Raft(_) | StartError::Address(_) => Exit::Usage,
+            StartError::Backup { .. } => Exit::Corrupt,
             StartError::System { .. } => Exit::System,
         }
     }

@@ -13,7 +13,7 @@
 //! | `role` | `node`, `term`, `role`, `leader` (absent if none is known) | role, term or leader changed; this node is not the leader |
 //! | `membership` | `node`, `configuration` | a new configuration is active |
 //! | `peers_give_addresses_only` | `node`, `configuration` | `--peers` differs from the initial members; the log's configuration is used |
-//! | `peer_refused` | `peer`, `error` | authentication with a peer failed, on either side |
+//! | `peer_refused` | `peer`, `error` | authentication with a peer failed on either side, or it belongs to another cluster |
 //! | `follower_lost_log` | `node`, `follower`, `acknowledged` | a follower lost entries that it had acknowledged |
 //! | `invariant_broken` | `node`, `what`, `fatal` | a Raft invariant was violated; fatal unless a defect is enabled |
 //! | `log_repaired` | `file`, `offset` | a torn write at the end of the log was truncated |

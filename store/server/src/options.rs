@@ -48,6 +48,15 @@ pub enum Command {
     Ctl(Box<CtlArguments>),
     /// Serve transactions across several clusters, each of which holds a range of keys.
     Gateway(Box<GatewayFlags>),
+    /// Create the data directory of a new cluster's founder from a backup.
+    Restore {
+        /// A file from `etcdctl snapshot save`. All founders need the same.
+        #[arg(conflicts_with = "join")]
+        backup: PathBuf,
+        /// The flags with which the node will start.
+        #[command(flatten)]
+        flags: Box<Flags>,
+    },
 }
 
 /// The flags of a gateway.
@@ -101,6 +110,9 @@ pub struct Flags {
     /// contains a configuration.
     #[arg(long)]
     pub join: bool,
+    /// The cluster's id, recorded at the first start [default: a hash of --peers; with --join, that of the first leader that calls].
+    #[arg(long, value_name = "NUMBER")]
+    pub cluster_id: Option<u64>,
     /// Directory for the log and snapshots.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
@@ -219,6 +231,7 @@ pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOpti
     let mut server = ServerOptions::new(id, peers, data_dir);
     server.listen = flags.listen.unwrap_or(own_address);
     server.join = flags.join;
+    server.cluster_id = flags.cluster_id;
     server.raft.election_timeout_ms = flags.election_timeout_ms;
     server.raft.heartbeat_interval_ms = (flags.election_timeout_ms / 6).max(1);
     server.raft.pre_vote = flags.pre_vote;

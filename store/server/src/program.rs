@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -9,9 +10,9 @@ use labrys_store::ctl::{self, CtlArguments};
 use labrys_store::exit::Exit;
 use labrys_store::gateway::{Gateway, GatewayOptions};
 use labrys_store::logging;
-use labrys_store::options::{Arguments, Command, GatewayFlags, resolve, resolve_gateway};
+use labrys_store::options::{Arguments, Command, Flags, GatewayFlags, resolve, resolve_gateway};
 use labrys_store::raft::Defect;
-use labrys_store::server::{Fatal, Server, ServerOptions};
+use labrys_store::server::{Fatal, Server, ServerOptions, create_from_backup};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
 
@@ -31,6 +32,7 @@ fn run() -> Exit {
         Some(Command::Defects) => return list_defects(),
         Some(Command::Ctl(arguments)) => return run_ctl(*arguments),
         Some(Command::Gateway(flags)) => return run_gateway(*flags),
+        Some(Command::Restore { backup, flags }) => return restore(&backup, *flags),
         None => {}
     }
     match resolve(arguments.flags, allows) {
@@ -54,6 +56,14 @@ fn run_service(service: impl Future<Output = Exit>) -> Exit {
             exit
         }
         Err(error) => print_error(Exit::System, &error),
+    }
+}
+
+fn restore(backup: &Path, flags: Flags) -> Exit {
+    match resolve(flags, allows).map(|options| create_from_backup(backup, &options)) {
+        Ok(Ok(())) => Exit::Success,
+        Ok(Err(error)) => print_error(Exit::from(&error), &error),
+        Err(error) => print_error(Exit::Usage, &error),
     }
 }
 

@@ -149,10 +149,10 @@ mod tests {
             let other = Op::new("send", Value::from(text)).on_key(Value::Int(1));
             assert!(matches!(store.run(other, TRANSACTIONS), Outcome::Ok(_)));
         }
-        assert_eq!(run(&mut store, "poll", Value::Nil), "[[0 \"#1\" 1] [1 \"#2\" 3]]");
+        assert_eq!(run(&mut store, "poll", Value::Nil), "[[0 \"#1\" 2] [1 \"#2\" 4]]");
         let cursor = |known, revision| Value::vector(vec![Value::Int(known), Value::Int(revision)]);
-        assert_eq!(run(&mut store, "poll", cursor(1, 1)), "[[1 \"#2\" 3]]");
-        assert_eq!(run(&mut store, "poll", cursor(2, 3)), "[]");
+        assert_eq!(run(&mut store, "poll", cursor(1, 2)), "[[1 \"#2\" 4]]");
+        assert_eq!(run(&mut store, "poll", cursor(2, 4)), "[]");
     }
 
     #[test]
@@ -169,11 +169,11 @@ mod tests {
         run(&mut store, "send", Value::from("#1"));
         let (mut execution, next) = Execution::begin(op("poll", Value::Nil), TRANSACTIONS);
         let Next::Watch(mut watching) = store.drive(&mut execution, next, 1) else { panic!("a watch") };
-        assert_eq!((watching.from, watching.until), (Revision(1), Revision(1)));
-        assert_eq!(watching.receive(Vec::new(), Revision(0)), None);
+        assert_eq!((watching.from, watching.until), (Revision(2), Revision(2)));
+        assert_eq!(watching.receive(Vec::new(), Revision(1)), None);
         let nothing = Outcome::Ok(Value::vector(Vec::<Value>::new()));
         assert_eq!(
-            watching.receive(Vec::new(), Revision(1)),
+            watching.receive(Vec::new(), Revision(2)),
             Some(nothing),
             "a change that the node omits must be missing from the result"
         );

@@ -7,7 +7,10 @@
 //! - `deliver`: Raft messages between nodes, which may be lost, duplicated or reordered.
 //! - `timestamps`: a batch of timestamps, if this node leads its group; see [`crate::percolator::oracle`].
 //! - `status`, `take_snapshot`, `failpoints`: administration of this node.
+//!
+//! A node also serves the API of [`etcd`].
 
+pub mod etcd;
 pub mod limits;
 
 use std::marker::PhantomData;

@@ -62,6 +62,7 @@ table! {
     Status "status" false "a gRPC error says nothing about the operation"
     MismatchedReply "foreign-reply" false "the reply does not match the request"
     NotSent "not-sent" true "the deadline passed before anything was sent"
+    ReplyForgotten "reply-forgotten" false "the write was executed, but its result is no longer known"
 }
 
 impl fmt::Display for AttemptError {

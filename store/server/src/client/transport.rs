@@ -97,7 +97,7 @@ impl Remote {
     }
 
     /// Returns a connection that is established by its first call.
-    pub(super) fn connect_lazily(&self) -> Connection {
+    pub(crate) fn connect_lazily(&self) -> Connection {
         self.connection(self.endpoint.connect_lazy())
     }
 
@@ -260,7 +260,7 @@ pub(crate) fn chain(error: &dyn Error) -> String {
     }
 }
 
-fn from_status(status: &Status) -> Reply {
+pub(crate) fn from_status(status: &Status) -> Reply {
     Reply::failed(error_of(status), chain(status))
 }
 

@@ -3,6 +3,7 @@
 //! Size limits are enforced on arrival (`api::limits`), not here: a node must apply whatever the leader has logged.
 
 use std::fmt;
+use std::ops::Bound;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -11,11 +12,11 @@ use crate::api::limits::bounded_list;
 use crate::percolator::shard;
 
 labrys_raft::number! {
-    /// A version of the key space. Revision 0 has no keys, and each command that changes keys creates the next revision.
+    /// A version of the key space. As in etcd, revision 1 has no keys, and each command that changes keys creates the next revision.
     Revision
 }
 labrys_raft::number! {
-    /// The id of a lease. The state machine numbers leases from 1.
+    /// The id of a lease. Unless the client chooses one, the state machine numbers leases from 1.
     LeaseId
 }
 labrys_raft::number! {
@@ -43,6 +44,11 @@ pub struct WriteId {
     pub sequence: u64,
     /// Whether an earlier reply has proved that the cluster knows the session.
     pub established: bool,
+}
+
+impl WriteId {
+    /// For a write that is never retried after an unknown outcome. The store remembers nothing about it.
+    pub const NONE: WriteId = WriteId { session: SessionId(0), sequence: 0, established: false };
 }
 
 /// A timestamped command, as stored in the log.
@@ -99,6 +105,8 @@ pub enum Operation {
     ReleaseLock { name: Bytes, token: LockToken },
     /// A step of a transaction across shards. It has its own key space, which no other operation sees.
     Shard(shard::Command),
+    /// Like `GrantLease`, with an id that the client has chosen.
+    GrantLeaseAs { lease: LeaseId, ttl_ms: u64 },
 }
 
 /// One read or write of keys.
@@ -119,6 +127,10 @@ pub enum Step {
     Append { key: Bytes, suffix: Bytes },
     /// Adds to a decimal ASCII number, treating a missing key as 0. The key keeps its lease.
     Increment { key: Bytes, by: i64 },
+    /// Like `Range`, but fails if the result would be cut short.
+    WholeRange(RangeQuery),
+    /// Removes all keys of a range, whatever its limit.
+    DeleteRange(RangeQuery),
 }
 
 /// A range of keys.
@@ -136,6 +148,14 @@ impl RangeQuery {
     /// Returns whether the range cannot contain any key.
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
+    }
+
+    /// Returns the bounds for a map. Those of an empty range are equal, since a map would panic if they were reversed.
+    pub(super) fn bounds(&self) -> (Bound<&Bytes>, Bound<&Bytes>) {
+        (
+            Bound::Included(&self.start),
+            self.end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(&self.start))),
+        )
     }
 
     /// Returns whether `key` is in the range.
@@ -163,7 +183,7 @@ pub struct Transaction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
     /// Compares an attribute of a key with an operand. A missing key has version and revisions 0, and a comparison
-    /// of its value is true only for `NotEqual`.
+    /// of its value is false, as in etcd.
     Key { key: Bytes, relation: Relation, operand: Operand },
     /// The lock is still held under `token`. With this condition, a former holder's writes are not executed.
     LockHeld { name: Bytes, token: LockToken },
@@ -180,6 +200,8 @@ pub enum Operand {
     Created(Revision),
     /// The revision that last modified the key.
     Modified(Revision),
+    /// The id of the key's lease, or 0. It has a sign, as in etcd.
+    Lease(i64),
 }
 
 /// A comparison operator.

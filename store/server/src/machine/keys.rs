@@ -7,9 +7,9 @@
 //! # Compaction
 //!
 //! [`Keys::compact`] only advances the compaction mark, below which reads are refused. [`Keys::sweep`] then frees
-//! unreadable data incrementally, so that a large compaction does not stall writes. It sweeps the revisions at or below the
+//! unreadable data incrementally, so that a large compaction does not stall writes. It sweeps the revisions below the
 //! mark in order. For each key that a revision changed, it drops the version that the revision replaced, and the tombstone if the
-//! revision deleted the key. A version is thus dropped if and only if it was replaced or deleted at or below the mark, and all revisions
+//! revision deleted the key. A version is thus dropped if and only if it was replaced or deleted below the mark, and all revisions
 //! from the mark on stay complete.
 //!
 //! # Size bound
@@ -20,7 +20,7 @@
 //! Complexity: O(log n) per get, change and range item, with n keys and versions.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -52,6 +52,9 @@ pub struct Change {
     pub key: Bytes,
     /// The new record, or `None` for a deletion.
     pub record: Option<Arc<Record>>,
+    /// The record before, unless there was none or its revision is compacted. Only etcd's API sends it.
+    #[serde(skip)]
+    pub previous: Option<Arc<Record>>,
 }
 
 /// The changes of one revision, sorted by key, with one per key.
@@ -63,11 +66,17 @@ pub struct RevisionChanges {
 }
 
 /// The revision counters. Part of the snapshot format.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Summary {
     revision: Revision,
     compacted: Revision,
     swept: Revision,
+}
+
+impl Default for Summary {
+    fn default() -> Summary {
+        Summary { revision: Revision(1), compacted: Revision(0), swept: Revision(1) }
+    }
 }
 
 /// The key space, with all retained versions of each key.
@@ -173,10 +182,7 @@ impl Keys {
 
     /// Iterates in order over a range at the latest revision.
     pub(super) fn current_range(&self, query: &RangeQuery) -> impl Iterator<Item = (&Bytes, &Arc<Record>)> {
-        let bounds = (!query.is_empty()).then(|| {
-            let end = query.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-            (Bound::Included(&query.start), end)
-        });
+        let bounds = (!query.is_empty()).then(|| query.bounds());
         bounds.into_iter().flat_map(|bounds| self.current.range::<_, Bytes>(bounds))
     }
 
@@ -232,7 +238,10 @@ impl Keys {
     }
 
     /// Iterates over the changed keys of the revisions starting at `from`.
-    pub(super) fn changed_from(&self, from: Revision) -> impl Iterator<Item = (Revision, &Arc<[Bytes]>)> {
+    pub(super) fn changed_from(
+        &self,
+        from: Revision,
+    ) -> impl DoubleEndedIterator<Item = (Revision, &Arc<[Bytes]>)> {
         self.changes.range(from..).map(|(revision, keys)| (*revision, keys))
     }
 
@@ -241,7 +250,7 @@ impl Keys {
             Some(record) if record.modified == revision => Some(Arc::clone(record)),
             _ => self.past.get(&(key.clone(), revision)).cloned().flatten(),
         };
-        Change { key: key.clone(), record }
+        Change { key: key.clone(), record, previous: None }
     }
 
     /// Advances the compaction mark to `revision`, which must not be in the future. Never moves it back.
@@ -252,7 +261,7 @@ impl Keys {
     /// Frees compacted data, one whole revision at a time, until at least `budget` changes are swept or none is left.
     pub(super) fn sweep(&mut self, budget: usize) {
         let mut done = 0;
-        while done < budget && self.at.swept < self.at.compacted {
+        while done < budget && self.at.swept.next() < self.at.compacted {
             done += self.sweep_revision();
         }
     }
@@ -280,12 +289,12 @@ impl Keys {
         }
     }
 
-    /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`. Sweeping a revision frees at least
+    /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`, or only one revision. Sweeping a revision frees at least
     /// [`KEY_OVERHEAD_BYTES`], so the work is proportional to the data added since the last call.
     pub(super) fn bound_history(&mut self, max_bytes: u64) {
-        while self.history_bytes > max_bytes && self.at.swept < self.at.revision {
-            self.compact(self.at.swept.next());
+        while self.history_bytes > max_bytes && self.at.swept.next() < self.at.revision {
             self.sweep_revision();
+            self.compact(self.at.swept.next());
         }
     }
 

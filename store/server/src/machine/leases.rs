@@ -11,10 +11,10 @@ use bytes::Bytes;
 use super::LeaseId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lease {
-    pub(super) ttl_ms: u64,
-    pub(super) expires_ms: u64,
-    pub(super) keys: OrdSet<Bytes>,
+pub(crate) struct Lease {
+    pub(crate) ttl_ms: u64,
+    pub(crate) expires_ms: u64,
+    pub(crate) keys: OrdSet<Bytes>,
     pub(super) locks: OrdSet<Bytes>,
 }
 
@@ -42,6 +42,10 @@ impl Leases {
 
     pub(super) fn grant(&mut self, ttl_ms: u64, now_ms: u64) -> LeaseId {
         self.last = self.last.next();
+        // A client may have chosen it.
+        while self.by_id.contains_key(&self.last) {
+            self.last = self.last.next();
+        }
         self.restore(self.last, ttl_ms, now_ms.saturating_add(ttl_ms));
         self.last
     }

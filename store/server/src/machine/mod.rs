@@ -62,6 +62,10 @@ pub struct MachineOptions {
     pub max_history_bytes: u64,
     /// Maximum bytes that a transaction writes, and that a transaction or range reads.
     pub max_transaction_bytes: usize,
+    /// Maximum size of all large replies that sessions keep for retries.
+    pub max_reply_bytes: usize,
+    /// Maximum changes that one command compares with its ranges.
+    pub max_scanned_changes: usize,
     /// Maximum live leases.
     pub max_leases: usize,
 }
@@ -74,6 +78,8 @@ impl Default for MachineOptions {
             retained_revisions: 100_000,
             max_history_bytes: 256 * 1024 * 1024,
             max_transaction_bytes: MAX_TRANSACTION_BYTES,
+            max_reply_bytes: 32 * 1024 * 1024,
+            max_scanned_changes: 100_000,
             max_leases: 65_536,
         }
     }
@@ -137,6 +143,14 @@ impl Machine {
     /// Returns the earliest lease expiry in log time, and its lease.
     pub fn next_expiry(&self) -> Option<(u64, LeaseId)> {
         self.state.leases.first_to_expire()
+    }
+
+    pub(crate) fn lease(&self, id: LeaseId) -> Option<&leases::Lease> {
+        self.state.leases.get(id)
+    }
+
+    pub(crate) fn lease_ids(&self) -> Vec<LeaseId> {
+        self.state.leases.iter().map(|(id, _)| *id).collect()
     }
 
     /// Returns the index of the last applied entry.

@@ -22,6 +22,8 @@ pub enum Outcome {
     Malformed,
     /// Not executed: the session is new and the session table is full.
     TooManySessions,
+    /// An earlier attempt was executed, but its result was large and is no longer kept.
+    Forgotten,
 }
 
 /// The result of an executed write, whether or not it changed anything.
@@ -73,6 +75,8 @@ pub enum Done {
     LockNotHeld,
     /// The result of a step of a transaction across shards.
     Shard(shard::Reply),
+    /// No change: a lease with the chosen id exists.
+    LeaseExists,
 }
 
 /// The result of a step.
@@ -98,6 +102,8 @@ pub enum StepResult {
     Incremented { value: i64 },
     /// The step failed and changed nothing.
     Problem(StepProblem),
+    /// So many keys were deleted.
+    DeletedRange { count: u64 },
 }
 
 /// The reason why a step failed.
@@ -114,6 +120,8 @@ pub enum StepProblem {
     WritesTooLarge,
     /// The lease is unknown or has expired.
     LeaseUnknown,
+    /// The transaction's ranges cover its own writes too often.
+    TooMuchWork,
 }
 
 /// The reason why a revision cannot be read.
@@ -163,6 +171,13 @@ pub struct LockHolder {
     pub lease: LeaseId,
     /// The acquisition's token.
     pub token: LockToken,
+}
+
+impl Outcome {
+    /// Returns the size of the encoding.
+    pub(super) fn size_bytes(&self) -> usize {
+        postcard::experimental::serialized_size(self).unwrap_or(0)
+    }
 }
 
 impl Record {

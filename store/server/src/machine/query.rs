@@ -88,6 +88,13 @@ impl Machine {
         Reading { applied: self.state.applied, revision, compacted, found }
     }
 
+    /// Iterates over the keys that have changed from revision `from` on, unless that is compacted.
+    pub fn changed_keys(&self, from: Revision) -> Option<impl Iterator<Item = &Bytes>> {
+        let keys = &self.state.keys;
+        let changed = keys.changed_from(from).flat_map(|(_, all)| all.iter());
+        (from >= keys.compacted()).then_some(changed)
+    }
+
     /// Returns the changes in `range` from revision `from` on, in order and in whole revisions.
     ///
     /// Scans at most `max_revisions`, and returns at most `max_bytes` of keys and values unless the first revision
@@ -100,18 +107,22 @@ impl Machine {
         max_bytes: usize,
     ) -> Result<ChangeBatch, Revision> {
         let keys = &self.state.keys;
-        // The revision at the compaction mark can still be read, but its list of changes has been discarded.
-        let first = keys.compacted().next();
-        if from < first && keys.compacted() > Revision(0) {
-            return Err(first);
+        if from < keys.compacted() {
+            return Err(keys.compacted());
         }
-        let mut batch = ChangeBatch { revisions: Vec::new(), through: Revision(from.0.saturating_sub(1)) };
+        let mut batch =
+            ChangeBatch { revisions: Vec::new(), through: Revision(from.0.saturating_sub(1).max(1)) };
         let mut bytes = 0;
         for (revision, all) in keys.changed_from(from).take(max_revisions) {
-            let changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
-            for change in &changed.changes {
+            let mut changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
+            for change in &mut changed.changes {
+                if revision > keys.compacted() {
+                    change.previous = keys.get_at(&change.key, Revision(revision.0 - 1)).cloned();
+                }
                 let record_bytes = change.record.as_deref().map_or(RECORD_BYTES, Record::size_bytes);
-                bytes += change.key.len() + record_bytes;
+                bytes += change.key.len()
+                    + record_bytes
+                    + change.previous.as_deref().map_or(0, Record::size_bytes);
             }
             if bytes > max_bytes && !batch.revisions.is_empty() {
                 break;

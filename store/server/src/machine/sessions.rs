@@ -31,6 +31,9 @@
 //! than ten minutes. Later writes are established and need no assumption. `machine/tests/sessions.rs` has the property
 //! test.
 //!
+//! A reply may be large, and sessions are many. So the oldest large replies are [forgotten](Outcome::Forgotten) when they exceed a limit.
+//! Their sessions stay, and a retry is still not executed.
+//!
 //! Complexity: O(log sessions) per operation.
 
 use std::cmp::Ordering;
@@ -40,6 +43,9 @@ use labrys_raft::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, SessionId, WriteId};
+
+/// A reply of up to this size is never forgotten.
+const SMALL_REPLY_BYTES: usize = 128;
 
 /// The state of a session. Part of the snapshot format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +77,9 @@ pub(super) struct Sessions {
     by_use: OrdMap<LogIndex, SessionId>,
     /// The keys in `by_use` of the established sessions.
     established: OrdSet<LogIndex>,
+    /// The sizes of the large replies, by the same keys, and their sum.
+    large: OrdMap<LogIndex, usize>,
+    large_bytes: usize,
 }
 
 impl Sessions {
@@ -102,6 +111,16 @@ impl Sessions {
             write_id.session,
             Session { sequence, outcome, used: index, used_ms: now_ms, established },
         );
+    }
+
+    /// Forgets the oldest large replies, until the others have at most `max_bytes`.
+    pub(super) fn bound_replies(&mut self, max_bytes: usize) {
+        while self.large_bytes > max_bytes
+            && let Some(id) = self.large.get_min().map(|(used, _)| self.by_use[used])
+            && let Some(session) = self.remove(id)
+        {
+            self.restore(id, Session { outcome: Outcome::Forgotten, ..session });
+        }
     }
 
     /// Marks a session as used at `index`.
@@ -150,6 +169,7 @@ impl Sessions {
         let session = self.by_id.remove(&id)?;
         self.by_use.remove(&session.used);
         self.established.remove(&session.used);
+        self.large_bytes -= self.large.remove(&session.used).unwrap_or(0);
         Some(session)
     }
 
@@ -163,6 +183,11 @@ impl Sessions {
         self.by_use.insert(session.used, id);
         if session.established {
             self.established.insert(session.used);
+        }
+        let bytes = session.outcome.size_bytes();
+        if bytes > SMALL_REPLY_BYTES {
+            self.large.insert(session.used, bytes);
+            self.large_bytes += bytes;
         }
         self.by_id.insert(id, session);
     }

@@ -28,7 +28,7 @@ use super::{LeaseId, LockHolder, LockToken, Machine, MachineOptions, Revision, S
 use crate::percolator::shard;
 
 /// The version of the records.
-const FORMAT_VERSION: u32 = 3;
+const FORMAT_VERSION: u32 = 4;
 /// Longer records are rejected as corrupt. The largest valid records, a session's outcome or a revision's key list, are far smaller.
 const MAX_RECORD_BYTES: u32 = 16 * 1024 * 1024;
 

@@ -11,7 +11,7 @@ use super::sessions::Sessions;
 use super::transaction::{self, Overlay};
 use super::{
     Body, Command, Commit, LeaseId, LockToken, MachineOptions, Operation, Outcome, Revision, Stamped, Step,
-    Transaction,
+    Transaction, WriteId,
 };
 use crate::percolator::shard::Shard;
 
@@ -69,6 +69,9 @@ impl State {
         self.expire_leases(setting);
         self.sessions.expire(&setting.options.sessions, self.clock_ms(setting, Defect::DedupExpiryClock));
         let outcome = match body {
+            Body::Client(Command { write_id: WriteId::NONE, operation }) => {
+                Some(self.outcome_of(operation, index, setting))
+            }
             Body::Client(command) => Some(self.execute_once(command, index, setting)),
             Body::Tick { revoked } => {
                 for lease in revoked {
@@ -92,19 +95,24 @@ impl State {
             Some(Outcome::Done(_)) if setting.defects.has(Defect::NoRequestDeduplication) => {}
             Some(Outcome::SessionExpired) if setting.defects.has(Defect::DedupNotReplicated) => {}
             // A retry gets the original outcome and changes nothing (thesis 6.3).
-            Some(outcome @ Outcome::Done(_)) => {
+            Some(outcome @ (Outcome::Done(_) | Outcome::Forgotten)) => {
                 self.sessions.touch(command.write_id.session, index, now_ms);
                 return outcome;
             }
             Some(refused) => return refused,
         }
-        let done = self.execute(command.operation, setting);
-        let outcome = Outcome::Done(Written { index, revision: self.keys.revision(), done });
+        let outcome = self.outcome_of(command.operation, index, setting);
         if records_session {
             self.sessions.record(&command.write_id, outcome.clone(), index, now_ms);
+            self.sessions.bound_replies(setting.options.max_reply_bytes);
             self.sessions.expire(&setting.options.sessions, now_ms);
         }
         outcome
+    }
+
+    fn outcome_of(&mut self, operation: Operation, index: LogIndex, setting: &Setting) -> Outcome {
+        let done = self.execute(operation, setting);
+        Outcome::Done(Written { index, revision: self.keys.revision(), done })
     }
 
     fn execute(&mut self, operation: Operation, setting: &Setting) -> Done {
@@ -116,18 +124,29 @@ impl State {
             Operation::Transaction(transaction) => self.transact(transaction, setting),
             Operation::Commit(commit) => self.commit_interactive(commit, setting),
             Operation::Compact { revision } => match self.keys.readable(Some(revision)) {
-                Err(problem @ RevisionProblem::Future { .. }) => Done::Revision(problem),
-                Ok(_) | Err(RevisionProblem::Compacted { .. }) => {
+                Err(problem) => Done::Revision(problem),
+                Ok(first) if first == self.keys.compacted() => {
+                    Done::Revision(RevisionProblem::Compacted { first })
+                }
+                Ok(_) => {
                     self.keys.compact(revision);
                     Done::Compacted { first: self.keys.compacted() }
                 }
             },
-            Operation::GrantLease { .. } if self.leases.len() >= setting.options.max_leases => {
+            Operation::GrantLeaseAs { lease, .. } if self.leases.get(lease).is_some() => Done::LeaseExists,
+            Operation::GrantLease { .. } | Operation::GrantLeaseAs { .. }
+                if self.leases.len() >= setting.options.max_leases =>
+            {
                 Done::TooManyLeases
             }
             Operation::GrantLease { ttl_ms } => {
                 let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
                 Done::LeaseGranted { lease: self.leases.grant(ttl_ms, now_ms) }
+            }
+            Operation::GrantLeaseAs { lease, ttl_ms } => {
+                let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
+                self.leases.restore(lease, ttl_ms, now_ms.saturating_add(ttl_ms));
+                Done::LeaseGranted { lease }
             }
             Operation::RenewLease { lease } => {
                 let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
@@ -156,8 +175,7 @@ impl State {
         setting: &Setting,
     ) -> Result<Vec<StepResult>, (u32, StepProblem)> {
         let (results, writes) =
-            Overlay::new(&self.keys, &self.leases, setting.options.max_transaction_bytes, self.time_ms)
-                .all(steps)?;
+            Overlay::new(&self.keys, &self.leases, &setting.options, self.time_ms).all(steps)?;
         self.commit(writes, setting);
         Ok(results)
     }
@@ -174,7 +192,8 @@ impl State {
     }
 
     fn commit_interactive(&mut self, commit: Commit, setting: &Setting) -> Done {
-        if let Some(conflict) = transaction::conflict(&commit, &self.keys, setting.defects) {
+        if let Some(conflict) = transaction::conflict(&commit, &self.keys, &setting.options, setting.defects)
+        {
             return conflict;
         }
         let mut writes = Writes::new();

@@ -20,7 +20,8 @@
 //!   read, so this order is also consistent with real time. A read-only transaction needs no commit: it serializes at
 //!   its snapshot.
 //!
-//! A commit with a compacted snapshot is refused, because the tombstones needed to validate it may be gone.
+//! A commit with a compacted snapshot is refused, because the tombstones needed to validate it may be gone. So is one
+//! whose ranges would have to be compared with too many changes.
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects};
@@ -29,7 +30,10 @@ use super::keys::{Keys, NewValue, RangeCollector, Writes, next_record};
 use super::leases::Leases;
 use super::locks::Locks;
 use super::outcome::{Done, RECORD_BYTES, RangeResult, Record, StepProblem, StepResult};
-use super::{Commit, Condition, Isolation, Operand, RangeQuery, ReadItem, Relation, Revision, Step};
+use super::{
+    Commit, Condition, Isolation, MachineOptions, Operand, RangeQuery, ReadItem, Relation, Revision,
+    RevisionProblem, Step,
+};
 
 use std::sync::Arc;
 
@@ -41,18 +45,24 @@ pub(super) struct Overlay<'a> {
     writes: Writes,
     remaining_result_bytes: usize,
     remaining_write_bytes: usize,
+    remaining_scans: usize,
 }
 
 impl<'a> Overlay<'a> {
-    /// Creates an overlay that may read `max_bytes` and write `max_bytes`.
-    pub(super) fn new(keys: &'a Keys, leases: &'a Leases, max_bytes: usize, now_ms: u64) -> Overlay<'a> {
+    pub(super) fn new(
+        keys: &'a Keys,
+        leases: &'a Leases,
+        options: &MachineOptions,
+        now_ms: u64,
+    ) -> Overlay<'a> {
         Overlay {
             keys,
             leases,
             now_ms,
             writes: Writes::new(),
-            remaining_result_bytes: max_bytes,
-            remaining_write_bytes: max_bytes,
+            remaining_result_bytes: options.max_transaction_bytes,
+            remaining_write_bytes: options.max_transaction_bytes,
+            remaining_scans: options.max_scanned_changes,
         }
     }
 
@@ -79,7 +89,12 @@ impl<'a> Overlay<'a> {
     fn step(&mut self, step: Step) -> Result<StepResult, StepProblem> {
         let result = match step {
             Step::Get { key } => StepResult::Value(self.get(&key)),
-            Step::Range(query) => StepResult::Range(self.range(&query)),
+            Step::Range(query) => StepResult::Range(self.range(&query)?),
+            Step::WholeRange(query) => match self.range(&query)? {
+                RangeResult { more: true, .. } => return Err(StepProblem::ResultTooLarge),
+                whole => StepResult::Range(whole),
+            },
+            Step::DeleteRange(query) => StepResult::DeletedRange { count: self.delete_range(&query)? },
             Step::Put { key, value, lease } => {
                 if lease.is_some_and(|lease| self.leases.get(lease).is_none()) {
                     return Err(StepProblem::LeaseUnknown);
@@ -139,12 +154,33 @@ impl<'a> Overlay<'a> {
         Ok(())
     }
 
+    /// Returns the keys in a range that the transaction has written, and charges them to its work.
+    fn own_keys(&mut self, query: &RangeQuery) -> Result<Vec<Bytes>, StepProblem> {
+        let keys = Vec::from_iter(self.writes.range::<Bytes, _>(query.bounds()).map(|(key, _)| key.clone()));
+        self.remaining_scans =
+            self.remaining_scans.checked_sub(keys.len()).ok_or(StepProblem::TooMuchWork)?;
+        Ok(keys)
+    }
+
+    /// Returns the number of deleted keys. The limit on writes bounds the work.
+    fn delete_range(&mut self, query: &RangeQuery) -> Result<u64, StepProblem> {
+        let stored = self.keys.current_range(query).map(|(key, _)| key.clone());
+        let mut count = 0;
+        for key in stored.chain(self.own_keys(query)?) {
+            if self.writes.get(&key) != Some(&None) {
+                self.change(key, None)?;
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+
     /// Reads a range, merging the transaction's writes over the state. O(result limit + writes).
-    fn range(&self, query: &RangeQuery) -> RangeResult {
+    fn range(&mut self, query: &RangeQuery) -> Result<RangeResult, StepProblem> {
+        let own = self.own_keys(query)?;
         let stored = self.keys.current_range(query).filter(|(key, _)| !self.writes.contains_key(*key));
         let mut stored = stored.map(|(key, record)| (key, Arc::clone(record))).peekable();
-        let own = self.writes.keys().filter(|key| query.contains(key));
-        let mut own = own.filter_map(|key| Some((key, self.get(key)?))).peekable();
+        let mut own = own.iter().filter_map(|key| Some((key, self.get(key)?))).peekable();
         let mut collected = RangeCollector::new(query, self.remaining_result_bytes);
         loop {
             let item = match (stored.peek(), own.peek()) {
@@ -154,7 +190,7 @@ impl<'a> Overlay<'a> {
             };
             match item {
                 Some((key, record)) if collected.add(key, &record) => {}
-                _ => return collected.result,
+                _ => return Ok(collected.result),
             }
         }
     }
@@ -176,10 +212,9 @@ pub(super) fn holds(condition: &Condition, keys: &Keys, locks: &Locks, defects: 
             let record = keys.get(key).map(Arc::as_ref);
             let revision = |of: fn(&Record) -> Revision| record.map_or(Revision(0), of);
             match operand {
-                Operand::Value(value) => match record {
-                    Some(record) => relation.holds(&record.value, value),
-                    None => *relation == Relation::NotEqual,
-                },
+                Operand::Value(value) => record.is_some_and(|record| relation.holds(&record.value, value)),
+                Operand::Lease(id) => relation
+                    .holds(&record.and_then(|record| record.lease).unwrap_or_default().0.cast_signed(), id),
                 Operand::Version(version) => {
                     relation.holds(&record.map_or(0, |record| record.version), version)
                 }
@@ -204,7 +239,12 @@ impl Relation {
 }
 
 /// Validates a commit, and returns the reason to abort it, if any. See the module documentation.
-pub(super) fn conflict(commit: &Commit, keys: &Keys, defects: Defects) -> Option<Done> {
+pub(super) fn conflict(
+    commit: &Commit,
+    keys: &Keys,
+    options: &MachineOptions,
+    defects: Defects,
+) -> Option<Done> {
     if let Err(problem) = keys.readable(Some(commit.snapshot)) {
         return Some(Done::Revision(problem));
     }
@@ -227,7 +267,7 @@ pub(super) fn conflict(commit: &Commit, keys: &Keys, defects: Defects) -> Option
                 }
             }
         }
-        return ranges_changed_since(&ranges, commit.snapshot, keys);
+        return ranges_changed_since(ranges, commit.snapshot, keys, options.max_scanned_changes);
     }
     None
 }
@@ -237,13 +277,33 @@ fn changed_since(key: &Bytes, snapshot: Revision, keys: &Keys) -> Option<Done> {
     (revision > snapshot).then(|| Done::Conflict { key: key.clone(), revision })
 }
 
-/// Returns the first conflict in `ranges`. O(changes since the snapshot × ranges).
-fn ranges_changed_since(ranges: &[&RangeQuery], snapshot: Revision, keys: &Keys) -> Option<Done> {
+/// Returns the first conflict in `ranges`. O(changes since the snapshot × log ranges).
+fn ranges_changed_since(
+    mut ranges: Vec<&RangeQuery>,
+    snapshot: Revision,
+    keys: &Keys,
+    max_changes: usize,
+) -> Option<Done> {
     if ranges.is_empty() {
         return None;
     }
-    keys.changed_from(snapshot.next())
-        .flat_map(|(revision, changed)| changed.iter().map(move |key| (revision, key)))
-        .find(|(_, key)| ranges.iter().any(|query| query.contains(key)))
-        .map(|(revision, key)| Done::Conflict { key: key.clone(), revision })
+    let mut changes = 0;
+    for (revision, changed) in keys.changed_from(snapshot.next()).rev() {
+        changes += changed.len();
+        if changes > max_changes {
+            return Some(Done::Revision(RevisionProblem::Compacted { first: revision }));
+        }
+    }
+    // Without the ranges that lie inside others, the ends ascend as the starts do. Then only one range need be asked about a key.
+    ranges.sort_by_key(|range| &range.start);
+    ranges
+        .dedup_by(|later, earlier| earlier.end.is_none() || later.end.is_some() && later.end <= earlier.end);
+    let is_read = |key: &Bytes| {
+        ranges[..ranges.partition_point(|range| range.start <= key)]
+            .last()
+            .is_some_and(|range| range.contains(key))
+    };
+    keys.changed_from(snapshot.next()).find_map(|(revision, changed)| {
+        changed.iter().find(|key| is_read(key)).map(|key| Done::Conflict { key: key.clone(), revision })
+    })
 }

@@ -1,6 +1,6 @@
 //! The data directory: its identity file and its lock.
 //!
-//! `identity.json` ([`Identity`]) records the node's id and the cluster's initial members. A node refuses a directory
+//! `identity.json` ([`Identity`]) records the node's id, and the cluster's id and initial members. A node refuses a directory
 //! that records another id, because running on another node's log and votes violates Raft's safety. The `lock` file is held with
 //! `flock`, which the kernel releases however the process exits.
 
@@ -18,7 +18,7 @@ use crate::disk::{Disk, RealDisk};
 const LOCK_FILE: &str = "lock";
 const IDENTITY_FILE: &str = "identity.json";
 const TEMPORARY: &str = "identity.json.tmp";
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 /// The directory cannot be used.
 #[allow(missing_docs, reason = "the error messages document the variants")]
@@ -58,6 +58,9 @@ pub enum DataDirError {
 pub struct Identity {
     format: u32,
     pub node: NodeId,
+    /// A joining node has none until a cluster calls it.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub cluster: Option<u64>,
     /// The initial members and their addresses at the time; empty if this node joined later.
     pub members: BTreeMap<u64, String>,
 }
@@ -99,7 +102,7 @@ impl Identity {
     }
 
     /// Writes the file atomically, through a temporary file.
-    fn write(&self, disk: &mut dyn Disk) -> io::Result<()> {
+    pub fn write(&self, disk: &mut dyn Disk) -> io::Result<()> {
         disk.remove(TEMPORARY)?;
         disk.create(TEMPORARY)?;
         disk.append(TEMPORARY, &serde_json::to_vec(self)?)?;
@@ -118,6 +121,11 @@ fn as_flag(members: &BTreeMap<u64, String>) -> String {
     format!("--peers {}", members.join(","))
 }
 
+/// Returns the id that a cluster with these founders has by default.
+pub fn cluster_of(members: &BTreeMap<u64, String>) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(as_flag(members).as_bytes())
+}
+
 /// An open, locked data directory.
 pub struct OpenedDirectory {
     pub disk: RealDisk,
@@ -126,12 +134,13 @@ pub struct OpenedDirectory {
     pub lock: File,
 }
 
-/// Opens and locks the directory of `node`. A new directory records `members` as the initial members. For a joining node,
+/// Opens and locks the directory of `node`. A new directory records `cluster`, and `members` as the initial members. For a joining node,
 /// `members` is empty.
 pub fn open(
     directory: &Path,
     node: NodeId,
     members: &BTreeMap<u64, String>,
+    cluster: Option<u64>,
 ) -> Result<OpenedDirectory, DataDirError> {
     let failed = |action| {
         let directory = directory.to_owned();
@@ -152,7 +161,8 @@ pub fn open(
     } else if names.iter().any(|name| name.starts_with("wal-")) {
         return Err(DataDirError::NoIdentity { file: directory.join(IDENTITY_FILE) });
     } else {
-        let identity = Identity { format: FORMAT, node, members: members.clone() };
+        let cluster = cluster.or((!members.is_empty()).then(|| cluster_of(members)));
+        let identity = Identity { format: FORMAT, node, cluster, members: members.clone() };
         identity.write(&mut disk).map_err(failed("write the identity file"))?;
         identity
     };
@@ -173,7 +183,7 @@ mod tests {
     }
 
     fn begin(directory: &Path, node: u64) -> Result<OpenedDirectory, DataDirError> {
-        open(directory, NodeId(node), &members(&[1, 2, 3]))
+        open(directory, NodeId(node), &members(&[1, 2, 3]), None)
     }
 
     #[test]
@@ -202,7 +212,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let first = begin(directory.path(), 1).unwrap().identity;
         assert_eq!(first.members, members(&[1, 2, 3]));
-        let second = open(directory.path(), NodeId(1), &members(&[1])).unwrap().identity;
+        let second = open(directory.path(), NodeId(1), &members(&[1]), None).unwrap().identity;
         assert_eq!(second, first);
         assert!(
             second.has_initial_members(&members(&[1, 2, 3])) && !second.has_initial_members(&members(&[1]))
@@ -216,9 +226,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join(IDENTITY_FILE);
         for (text, expected) in [
-            ("{\"format\":2,\"nod", "cannot be parsed"),
-            ("{\"format\":2,\"node\":1}", "missing field"),
-            ("{\"format\":1,\"node\":1}", "has format version 1; this program reads version 2"),
+            ("{\"format\":3,\"nod", "cannot be parsed"),
+            ("{\"format\":3,\"node\":1}", "missing field"),
+            ("{\"format\":1,\"node\":1}", "has format version 1; this program reads version 3"),
         ] {
             std::fs::write(&file, text).unwrap();
             let error = begin(directory.path(), 1).err().unwrap().to_string();

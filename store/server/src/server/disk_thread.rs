@@ -9,10 +9,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use labrys_raft::{LogIndex, PersistBatch, Sequence};
 use tokio::sync::oneshot;
 
+use super::histogram::Histogram;
 use crate::disk::StorageError;
 use crate::wal::Wal;
 
@@ -34,6 +36,8 @@ pub struct DiskQueue {
     filled: Condvar,
     persisted: AtomicU64,
     log_bytes: AtomicU64,
+    /// The time to write and sync each group.
+    pub syncs: Histogram,
 }
 
 impl DiskQueue {
@@ -115,7 +119,9 @@ pub fn run(mut wal: Wal, queue: &DiskQueue, wake: impl Fn()) -> Result<(), Stora
     let mut more = false;
     while let Some(Queue { batches, compact_up_to, shrinking, .. }) = queue.take(compacted, more) {
         if let Some(last) = batches.last() {
+            let began = Instant::now();
             wal.write(&batches)?;
+            queue.syncs.record(began.elapsed());
             queue.persisted.store(last.sequence.0, Ordering::Release);
             wake();
         }

@@ -7,6 +7,7 @@
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrys_raft::{Message, MessageBody, NodeId, Payload};
@@ -16,6 +17,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use tracing::{debug, warn};
 
+use super::cluster_id::ClusterId;
 use crate::client::transport::{Connection, Remote, chain};
 use crate::security::{Token, hint};
 
@@ -62,6 +64,7 @@ pub struct Introduction {
     pub node: NodeId,
     pub address: String,
     pub peer_token: Token,
+    pub cluster: Arc<ClusterId>,
 }
 
 /// Parses the sender's id and address from a stream's headers.
@@ -150,6 +153,7 @@ async fn forward(
             request.metadata_mut().insert(name, value);
         }
     }
+    own.cluster.insert_into(request.metadata_mut());
     own.peer_token.insert_into(request.metadata_mut());
     let call = connection.deliver(request);
     tokio::pin!(call);

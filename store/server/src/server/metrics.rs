@@ -12,17 +12,18 @@ use axum::routing::get;
 use labrys_raft::Role;
 
 use super::connections::Listener;
+use super::histogram::Histogram;
 use super::services::Services;
 use crate::api::NodeStatus;
 use crate::client::AttemptError;
 use crate::client::logic::Reply;
 
-/// Counts of completed requests by result, and their total latency.
+/// Counts of completed requests by result, and their latency.
 #[derive(Debug, Default)]
 pub struct RequestMetrics {
     ok: AtomicU64,
     failed: [AtomicU64; AttemptError::ALL.len()],
-    microseconds: AtomicU64,
+    latency: Histogram,
 }
 
 impl RequestMetrics {
@@ -33,8 +34,7 @@ impl RequestMetrics {
             Reply::Failed { error, .. } => &self.failed[*error as usize],
         };
         counter.fetch_add(1, Ordering::Relaxed);
-        let microseconds = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        self.microseconds.fetch_add(microseconds, Ordering::Relaxed);
+        self.latency.record(time);
     }
 
     /// Renders the counters, omitting results that have not occurred.
@@ -44,12 +44,10 @@ impl RequestMetrics {
         let counts = counts.map(|(result, count)| (result, count.load(Ordering::Relaxed)));
         let line = |(result, count)| format!("labrys_store_requests_total{{result=\"{result}\"}} {count}\n");
         let lines: String = counts.filter(|(_, count)| *count > 0).map(line).collect();
-        let seconds = Duration::from_micros(self.microseconds.load(Ordering::Relaxed)).as_secs_f64();
+        let latency = self.latency.text("labrys_store_request_seconds", "Time from a request to its reply");
         format!(
             "# HELP labrys_store_requests_total Requests answered, by result\n\
-             # TYPE labrys_store_requests_total counter\n{lines}\
-             # HELP labrys_store_request_seconds_total Total request latency\n\
-             # TYPE labrys_store_request_seconds_total counter\nlabrys_store_request_seconds_total {seconds}\n"
+             # TYPE labrys_store_requests_total counter\n{lines}{latency}"
         )
     }
 }
@@ -91,5 +89,6 @@ async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
         format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n")
     };
     let gauges: String = gauges.into_iter().map(gauge).collect();
-    (StatusCode::OK, gauges + &services.requests.text())
+    let syncs = services.disk.syncs.text("labrys_store_sync_seconds", "Time to write and sync the log");
+    (StatusCode::OK, gauges + &services.requests.text() + &syncs)
 }

@@ -2,10 +2,16 @@
 
 mod addresses;
 pub mod clock;
+mod cluster_id;
 pub(crate) mod connections;
 pub(crate) mod data_dir;
+#[allow(clippy::disallowed_methods)] // Reads the real clock.
 mod disk_thread;
+#[allow(clippy::disallowed_methods)] // Reads the real clock.
+mod etcd;
 pub mod failpoints;
+mod feed;
+mod histogram;
 mod links;
 mod log_clock;
 mod metrics;
@@ -18,8 +24,9 @@ pub mod run;
 mod services;
 #[allow(clippy::disallowed_methods)] // Reads the real clock.
 pub mod snapshot_thread;
+mod watches;
 
 pub use replica::{
     ClientRequest, Replica, ReplicaInput, ReplicaOutput, SnapshotEvent, SnapshotJob, SnapshotPolicy,
 };
-pub use run::{Fatal, Restored, Server, ServerOptions, StartError, restore};
+pub use run::{Fatal, Restored, Server, ServerOptions, StartError, create_from_backup, restore};

@@ -1,8 +1,4 @@
 //! The gRPC handlers. They validate requests and pass them to the node loop.
-//!
-//! A watch is a task that polls the node for the changes after its last revision. It holds only that revision and one outgoing batch,
-//! so a slow watcher does not accumulate memory. If the next revision that the watch needs has been compacted, the watch ends, and
-//! tells the client the oldest revision that is still available.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,9 +9,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::addresses::Addresses;
+use super::cluster_id::ClusterId;
 use super::connections::{Class, Usage};
 use super::disk_thread::DiskQueue;
 use super::failpoints::{FailpointCommand, Failpoints, PointStatus};
+use super::feed::{Feed, PROGRESS_INTERVAL};
 use super::links;
 use super::metrics::RequestMetrics;
 use super::node_loop::NodeHandle;
@@ -24,23 +22,19 @@ use crate::api::limits::check;
 use crate::api::node_server::Node;
 use crate::api::{Answer, NodeStatus, SnapshotTaken, TimedRequest, WatchReply, WatchRequest};
 use crate::client::logic::Reply;
-use crate::machine::Revision;
+use crate::machine::ChangeBatch;
 use crate::options::FAILPOINTS_VARIABLE;
 use crate::percolator::Timestamp;
 use crate::security::Security;
 
 /// Upper bound on a request's timeout.
 const MAX_TIMEOUT_MS: u64 = 3_600_000;
-/// Maximum bytes of keys and values in a watch batch. A single larger revision is still sent.
-const BATCH_BYTES: usize = 256 * 1024;
-/// Maximum revisions scanned per watch batch.
-const BATCH_REVISIONS: usize = 1024;
-/// A watcher without matching changes gets a progress update after this many revisions.
-const PROGRESS_REVISIONS: u64 = 1024;
 
 /// The state shared by the handlers.
 #[derive(Clone)]
 pub struct Services {
+    pub id: NodeId,
+    pub cluster: Arc<ClusterId>,
     pub handle: NodeHandle,
     pub addresses: Addresses,
     pub disk: Arc<DiskQueue>,
@@ -62,6 +56,7 @@ impl Services {
         // A known address takes precedence over the one that the caller claims.
         let address = introduction.clone().map(|(peer, claimed)| self.addresses.of(peer).unwrap_or(claimed));
         self.security.admit_peer(request, address.as_deref())?;
+        self.cluster.admit_peer(request.metadata())?;
         if let Some((peer, claimed)) = introduction {
             self.addresses.learn_introduced(peer, &claimed);
         }
@@ -74,35 +69,25 @@ impl Services {
         request: WatchRequest,
         sender: &mpsc::Sender<Result<WatchReply, Status>>,
     ) -> Option<()> {
-        let mut revisions = self.handle.revisions();
-        let mut next = self.handle.inspect(move |node| node.replica().watch_from(request.from)).await?;
-        // The first batch is sent even if it is empty, so that the watcher has a revision to resume from.
-        let mut reported: Option<Revision> = None;
+        let mut feed = Feed::new(self.handle.clone());
+        feed.add(0, request.range, request.from).await?;
+        let mut reported = None;
         loop {
-            revisions.borrow_and_update();
-            let range = request.range.clone();
-            let changes = self.handle.inspect(move |node| {
-                node.replica().machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES)
-            });
-            let batch = match changes.await? {
-                Err(first) => return sender.send(Ok(WatchReply::Compacted { first })).await.ok(),
-                Ok(batch) => batch,
+            // The first batch is sent even if it is empty, so that the watcher has a revision to resume from.
+            let batch = tokio::select! {
+                next = feed.next() => match next? {
+                    (_, Ok(batch)) if batch.revisions.is_empty() && reported.is_some() => continue,
+                    (_, Ok(batch)) => batch,
+                    (_, Err(first)) => return sender.send(Ok(WatchReply::Compacted { first })).await.ok(),
+                },
+                () = tokio::time::sleep(PROGRESS_INTERVAL) => match feed.through() {
+                    Some(through) if Some(through) > reported => ChangeBatch { revisions: Vec::new(), through },
+                    Some(_) | None => continue,
+                },
+                () = sender.closed() => return None,
             };
-            let through = batch.through;
-            let is_caught_up = through < next;
-            let is_due =
-                reported.is_none_or(|reported| through.0 >= reported.0.saturating_add(PROGRESS_REVISIONS));
-            if !batch.revisions.is_empty() || is_due {
-                sender.send(Ok(WatchReply::Changes(batch))).await.ok()?;
-                reported = Some(through);
-            }
-            next = through.next();
-            if is_caught_up {
-                tokio::select! {
-                    changed = revisions.changed() => changed.ok()?,
-                    () = sender.closed() => return None,
-                }
-            }
+            reported = Some(batch.through);
+            sender.send(Ok(WatchReply::Changes(batch))).await.ok()?;
         }
     }
 }
@@ -110,6 +95,7 @@ impl Services {
 #[tonic::async_trait]
 impl Node for Services {
     async fn ask(&self, request: Request<TimedRequest>) -> Result<Response<Reply>, Status> {
+        self.cluster.admit(request.metadata())?;
         let TimedRequest { request, timeout_ms } = request.into_inner();
         let arrived = Instant::now();
         let deadline = arrived + Duration::from_millis(timeout_ms.min(MAX_TIMEOUT_MS));

@@ -12,6 +12,7 @@
 //!
 //! Complexity: O(bytes). Files are streamed, never held in memory as a whole.
 
+pub mod backup;
 mod file;
 #[cfg(test)]
 mod tests;

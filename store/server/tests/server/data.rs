@@ -159,12 +159,12 @@ fn slow_watcher_gets_the_oldest_available_revision() {
         let cluster = Cluster::start(1);
         let mut client = cluster.client(0);
         let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(Revision(1))).unwrap();
-        assert_eq!(watch.next(TIMEOUT).await, Ok(WatchEvent::Through(Revision(0))));
+        assert_eq!(watch.next(TIMEOUT).await, Ok(WatchEvent::Through(Revision(1))));
         for _ in 0..100 {
             client.put("x", vec![b'v'; 512 * 1024], TIMEOUT).await.unwrap();
         }
-        client.write(Operation::Compact { revision: Revision(100) }, TIMEOUT).await.unwrap();
-        let mut expected = 1;
+        client.write(Operation::Compact { revision: Revision(101) }, TIMEOUT).await.unwrap();
+        let mut expected = 2;
         let first = loop {
             match watch.next(TIMEOUT).await {
                 Ok(WatchEvent::Changes(changes)) => {
@@ -253,10 +253,26 @@ fn watch_fails_over_from_a_silent_node() {
         let (address, is_black_hole) = proxy(cluster.addresses()[0].clone());
         let nodes = vec![address, cluster.addresses()[1].clone()];
         let mut watch = Watch::new(&nodes, 0, everything(), Some(Revision(1))).unwrap();
-        assert_eq!(collect(&mut watch, Revision(1)).await.len(), 1);
+        assert_eq!(collect(&mut watch, Revision(2)).await.len(), 1);
         is_black_hole.store(true, Ordering::Relaxed);
         client.put("x", "2", TIMEOUT).await.unwrap();
-        let seen = collect(&mut watch, Revision(2)).await;
-        assert_eq!(seen, [(2, vec![(bytes("x"), Some(bytes("2")))])]);
+        let seen = collect(&mut watch, Revision(3)).await;
+        assert_eq!(seen, [(3, vec![(bytes("x"), Some(bytes("2")))])]);
+    });
+}
+
+#[test]
+fn an_idle_watch_outlives_the_compaction_of_other_keys() {
+    block_on(async {
+        let cluster = Cluster::start_adjusted(1, |options| options.machine.retained_revisions = 2);
+        let mut client = cluster.client(0);
+        let mut watch =
+            Watch::new(&cluster.addresses(), 0, RangeQuery { start: bytes("x"), end: None, limit: 0 }, None)
+                .unwrap();
+        assert_eq!(watch.next(TIMEOUT).await, Ok(WatchEvent::Through(Revision(1))));
+        for key in ["a", "b", "c", "d", "e", "x"] {
+            client.put(key, "", TIMEOUT).await.unwrap();
+        }
+        assert_eq!(collect(&mut watch, Revision(7)).await.len(), 1);
     });
 }

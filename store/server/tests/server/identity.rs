@@ -70,3 +70,27 @@ fn peers_only_give_addresses_once_the_log_has_a_configuration() {
         client(&one).put("x", "1", TIMEOUT).await.unwrap();
     });
 }
+
+#[test]
+fn neither_a_founder_nor_a_node_that_has_joined_listens_to_another_cluster() {
+    let [one, two, stranger] = [(); 3].map(|()| (free_address(), tempfile::tempdir().unwrap()));
+    let founder = start(1, &[(1, &one.0)], one.1.path(), &[]);
+    founder.event("leader");
+    let join = || start(2, &[(2, &two.0)], two.1.path(), &["--join"]);
+    assert!(
+        run(&["ctl", "--timeout-ms=30000", "--endpoints", &one.0, "members", "add", "2", &two.0])
+            .status
+            .success()
+    );
+    join().event("membership");
+
+    let stranger = start(3, &[(1, &one.0), (2, &two.0), (3, &stranger.0)], stranger.1.path(), &[]);
+    let expect_refusal_by = |peer: u64| {
+        let (_, refusal) = stranger.event_matching("peer_refused", |event| event["peer"] == peer);
+        assert!(refusal["error"].as_str().unwrap().contains("belongs to cluster"), "{refusal}");
+    };
+    expect_refusal_by(1);
+    drop(founder);
+    let _restarted = join();
+    expect_refusal_by(2);
+}

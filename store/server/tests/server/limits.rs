@@ -127,6 +127,8 @@ fn oversized_and_expired_requests_are_refused_and_counted() {
         // Each metric has its help, its type and a value.
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.split_once([' ', '{']).unwrap();
+            let name =
+                ["_bucket", "_sum", "_count"].iter().find_map(|part| name.strip_suffix(part)).unwrap_or(name);
             assert!(text.contains(&format!("# HELP {name} ")) && text.contains(&format!("# TYPE {name} ")));
             assert!(value.rsplit(' ').next().unwrap().parse::<f64>().is_ok(), "{line}");
         }

@@ -7,6 +7,7 @@ mod binary;
 mod cluster;
 mod common;
 mod data;
+mod etcd;
 mod failpoints;
 mod gateway;
 mod hostile;

@@ -107,10 +107,10 @@ fn watch_starts_at_a_revision_and_filters_by_prefix() {
         for (key, value) in [("x", "1"), ("y", "a b"), ("x", "3")] {
             done(&cluster, &["put", key, value]).await;
         }
-        let seen = done(&cluster, &["watch", "--from", "2", "--count", "1"]).await;
-        assert_eq!(seen, json!({ "revision": 2, "changes": [{ "key": "y", "value": "a b" }] }));
-        let seen = done(&cluster, &["watch", "x", "--from", "2", "--count", "1"]).await;
-        assert_eq!(seen, json!({ "revision": 3, "changes": [{ "key": "x", "value": "3" }] }));
+        let seen = done(&cluster, &["watch", "--from", "3", "--count", "1"]).await;
+        assert_eq!(seen, json!({ "revision": 3, "changes": [{ "key": "y", "value": "a b" }] }));
+        let seen = done(&cluster, &["watch", "x", "--from", "3", "--count", "1"]).await;
+        assert_eq!(seen, json!({ "revision": 4, "changes": [{ "key": "x", "value": "3" }] }));
     });
 }
 
@@ -200,7 +200,7 @@ fn snapshot_defrag_and_compact_keep_the_current_data() {
         assert!(bytes(&taken) > 200_000 && bytes(&shrunk) < 50_000, "{taken}, then {shrunk}");
         done(&cluster, &["compact", "--keep", "1"]).await;
         let found = done(&cluster, &["get", "c"]).await;
-        assert_eq!((&found["value"], &found["compacted"]), (&json!(value), &json!(3)));
+        assert_eq!((&found["value"], &found["compacted"]), (&json!(value), &json!(4)));
         done(&cluster, &["put", "e", "1"]).await;
     });
 }

@@ -95,6 +95,9 @@ fn done_matches(done: &Done, operation: &Operation) -> bool {
         }
         Operation::Compact { .. } => matches!(done, Done::Compacted { .. } | Done::Revision(_)),
         Operation::GrantLease { .. } => matches!(done, Done::LeaseGranted { .. } | Done::TooManyLeases),
+        Operation::GrantLeaseAs { .. } => {
+            matches!(done, Done::LeaseGranted { .. } | Done::TooManyLeases | Done::LeaseExists)
+        }
         Operation::RenewLease { .. } => matches!(done, Done::LeaseRenewed { .. } | Done::LeaseUnknown),
         Operation::RevokeLease { .. } => matches!(done, Done::LeaseRevoked | Done::LeaseUnknown),
         Operation::AcquireLock { .. } => {
@@ -110,7 +113,8 @@ fn result_matches(result: &StepResult, step: &Step) -> bool {
         (result, step),
         (StepResult::Problem(_), _)
             | (StepResult::Value(_), Step::Get { .. })
-            | (StepResult::Range(_), Step::Range(_))
+            | (StepResult::Range(_), Step::Range(_) | Step::WholeRange(_))
+            | (StepResult::DeletedRange { .. }, Step::DeleteRange(_))
             // A compare-and-set may return `Put`: with a defect, the leader compares when it proposes, and logs a plain put.
             | (StepResult::Put, Step::Put { .. } | Step::CompareAndSet { .. })
             | (StepResult::Swapped | StepResult::NotSwapped { .. }, Step::CompareAndSet { .. })

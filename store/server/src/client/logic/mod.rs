@@ -359,6 +359,7 @@ fn is_final(error: AttemptError) -> bool {
         error,
         AttemptError::SessionExpired
             | AttemptError::SequencePassed
+            | AttemptError::ReplyForgotten
             | AttemptError::TooLarge
             | AttemptError::Malformed
             | AttemptError::Unauthenticated

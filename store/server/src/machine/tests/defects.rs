@@ -133,7 +133,7 @@ fn txn_reads_latest_shows_what_was_written_after_the_snapshot() {
         let mut driver = Driver::new(8, defects);
         driver.done(put("x", "1"));
         driver.done(put("x", "2"));
-        driver.at(1, "x")
+        driver.at(2, "x")
     });
     assert_eq!(seen, [Ok(Some(bytes("1"))), Ok(Some(bytes("2")))]);
 }

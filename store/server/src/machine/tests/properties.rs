@@ -36,6 +36,8 @@ fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         key().prop_map(|key| Step::Get { key }),
         query().prop_map(Step::Range),
+        query().prop_map(Step::WholeRange),
+        query().prop_map(Step::DeleteRange),
         (key(), value(), prop::option::weighted(0.3, lease())).prop_map(|(key, value, lease)| Step::Put {
             key,
             value,
@@ -58,6 +60,7 @@ fn condition() -> impl Strategy<Value = Condition> {
     let operand = prop_oneof![
         value().prop_map(Operand::Value),
         (0..4u64).prop_map(Operand::Version),
+        (0..3i64).prop_map(Operand::Lease),
         (0..8u64).prop_map(|at| Operand::Created(Revision(at))),
         (0..8u64).prop_map(|at| Operand::Modified(Revision(at))),
     ];
@@ -73,7 +76,7 @@ fn commit() -> impl Strategy<Value = Commit> {
     (
         0..20u64,
         prop::bool::ANY,
-        prop::collection::vec(read, 0..3),
+        prop::collection::vec(read, 0..6),
         prop::collection::vec((key(), prop::option::of(value())), 0..3),
     )
         .prop_map(|(snapshot, serializable, reads, writes)| Commit {
@@ -96,6 +99,7 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
         4 => commit().prop_map(Operation::Commit),
         3 => (0..20u64).prop_map(|revision| Operation::Compact { revision: Revision(revision) }),
         2 => (1..50u64).prop_map(|ttl_ms| Operation::GrantLease { ttl_ms }),
+        1 => (lease(), 1..50u64).prop_map(|(lease, ttl_ms)| Operation::GrantLeaseAs { lease, ttl_ms }),
         1 => lease().prop_map(|lease| Operation::RenewLease { lease }),
         1 => lease().prop_map(|lease| Operation::RevokeLease { lease }),
         2 => (key(), lease()).prop_map(|(name, lease)| Operation::AcquireLock { name, lease }),
@@ -188,11 +192,7 @@ impl Watcher {
                 self.next = batch.through.next();
             }
             Err(first) => {
-                assert_eq!(
-                    first.0,
-                    reference.compacted() + 1,
-                    "the error names the oldest available revision"
-                );
+                assert_eq!(first.0, reference.compacted(), "the error names the oldest available revision");
                 assert!(self.next < first, "available revisions are not refused");
                 // The machine reported these revisions as compacted. Take them from the reference, so that the rest can be compared.
                 for revision in self.next.0..first.0 {

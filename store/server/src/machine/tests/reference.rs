@@ -26,7 +26,7 @@ pub(super) struct Reference {
 impl Reference {
     pub(super) fn new() -> Reference {
         Reference {
-            states: vec![Map::new()],
+            states: vec![Map::new(); 2],
             compacted: 0,
             time_ms: 0,
             leases: BTreeMap::new(),
@@ -124,13 +124,20 @@ impl Reference {
             Operation::Compact { revision } if revision.0 > self.revision() => {
                 Done::Revision(RevisionProblem::Future { current: Revision(self.revision()) })
             }
+            Operation::Compact { revision } if revision.0 <= self.compacted => {
+                Done::Revision(RevisionProblem::Compacted { first: Revision(self.compacted) })
+            }
             Operation::Compact { revision } => {
-                self.compacted = self.compacted.max(revision.0);
+                self.compacted = revision.0;
                 Done::Compacted { first: Revision(self.compacted) }
             }
             Operation::GrantLease { ttl_ms } => {
-                self.last_lease += 1;
-                let lease = LeaseId(self.last_lease);
+                self.last_lease =
+                    (self.last_lease + 1..).find(|id| !self.leases.contains_key(&LeaseId(*id))).unwrap();
+                self.apply(Operation::GrantLeaseAs { lease: LeaseId(self.last_lease), ttl_ms })
+            }
+            Operation::GrantLeaseAs { lease, .. } if self.leases.contains_key(&lease) => Done::LeaseExists,
+            Operation::GrantLeaseAs { lease, ttl_ms } => {
                 self.leases.insert(lease, ReferenceLease { ttl_ms, expires_ms: self.time_ms + ttl_ms });
                 Done::LeaseGranted { lease }
             }
@@ -201,7 +208,13 @@ impl Reference {
         let lease_of = |map: &Map, key: &Bytes| map.get(key).and_then(|record| record.lease);
         Ok(match step {
             Step::Get { key } => StepResult::Value(map.get(&key).cloned().map(Into::into)),
-            Step::Range(query) => {
+            Step::DeleteRange(query) => {
+                let before = map.len();
+                map.retain(|key, _| !query.contains(key));
+                StepResult::DeletedRange { count: (before - map.len()) as u64 }
+            }
+            Step::WholeRange(query) if range(map, &query).1 => return Err(StepProblem::ResultTooLarge),
+            Step::Range(query) | Step::WholeRange(query) => {
                 let (items, more) = range(map, &query);
                 let items = items.into_iter().map(|(key, record)| (key, record.into())).collect();
                 StepResult::Range(RangeResult { items, more })
@@ -257,8 +270,12 @@ impl Reference {
                 let ordering = match operand {
                     Operand::Value(value) => match record {
                         Some(record) => record.value.cmp(value),
-                        None => return *relation == Relation::NotEqual,
+                        None => return false,
                     },
+                    Operand::Lease(id) => record
+                        .and_then(|record| record.lease)
+                        .map_or(0, |lease| lease.0.cast_signed())
+                        .cmp(id),
                     Operand::Version(version) => record.map_or(0, |record| record.version).cmp(version),
                     Operand::Created(at) => record.map_or(Revision(0), |record| record.created).cmp(at),
                     Operand::Modified(at) => record.map_or(Revision(0), |record| record.modified).cmp(at),

@@ -52,7 +52,7 @@ fn session_expires_by_log_time() {
     driver.time_ms = 99;
     driver.run(1, 1, false, put("x", "1")); // A retry counts as a use.
     driver.time_ms = 198;
-    assert_eq!(driver.run(1, 2, true, put("x", "2")), done_at(3, 2, step(StepResult::Put)));
+    assert_eq!(driver.run(1, 2, true, put("x", "2")), done_at(3, 3, step(StepResult::Put)));
     driver.time_ms = 298;
     assert_eq!(driver.run(1, 3, true, put("x", "3")), Outcome::SessionExpired);
     assert_eq!(driver.machine.state.sessions.len(), 0);

@@ -97,7 +97,42 @@ proptest! {
         for event in events {
             driver.event(event);
             prop_assert_eq!(driver.machine.state.keys.history_bytes(), driver.recounted_history_bytes());
-            prop_assert!(driver.machine.state.keys.history_bytes() <= max_history_bytes);
+            // As in etcd, the latest revision can always be watched.
+            let keys = &driver.machine.state.keys;
+            prop_assert!(keys.history_bytes() <= max_history_bytes || keys.changed_from(Revision(0)).count() == 1);
         }
     }
+}
+
+#[test]
+fn the_oldest_large_replies_are_forgotten_and_their_writes_are_not_repeated() {
+    let mut driver = Driver::with(MachineOptions { max_reply_bytes: 2500, ..options() }, Defects::NONE);
+    let small = driver.run(9, 1, false, put("x", &"v".repeat(1000)));
+    let mut first = [1, 2, 3].map(|session| driver.run(session, 1, false, cas("x", None, "mine")));
+    driver.done(Operation::delete("x"));
+    first[0] = Outcome::Forgotten;
+    assert_eq!([1, 2, 3].map(|session| driver.run(session, 1, false, cas("x", None, "mine"))), first);
+    assert_eq!(driver.run(9, 1, false, put("x", "")), small);
+    assert_eq!(driver.value("x"), None);
+}
+
+#[test]
+fn a_command_compares_its_ranges_with_only_so_many_changes() {
+    let mut driver = Driver::with(MachineOptions { max_scanned_changes: 4, ..options() }, Defects::NONE);
+    let from = |start| RangeQuery { start: bytes(start), end: None, limit: 0 };
+    driver.append_to(&["a", "b", "c"]);
+    driver.append_to(&["a", "b", "c"]);
+    let refused = Done::Revision(RevisionProblem::Compacted { first: Revision(2) });
+    for (snapshot, expected) in [(Revision(1), refused), (Revision(2), Done::Committed)] {
+        let commit = Commit {
+            snapshot,
+            isolation: Isolation::Serializable,
+            reads: vec![ReadItem::Range(from("x"))],
+            writes: Vec::new(),
+        };
+        assert_eq!(driver.done(Operation::Commit(commit)), expected);
+    }
+    let done = driver.transact(Vec::new(), vec![Step::DeleteRange(from("")); 3], Vec::new());
+    assert_eq!(done, Done::Aborted { held: true, step: 2, problem: StepProblem::TooMuchWork });
+    assert_eq!(driver.machine.key_count(), 3);
 }

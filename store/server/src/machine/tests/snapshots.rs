@@ -27,7 +27,7 @@ fn restored_machine_deduplicates_retries_and_continues_with_the_same_digests() {
 
     let mut copy = Driver { machine: restored(&bytes, frozen.applied()).unwrap(), time_ms: 0, sequence: 0 };
     assert_eq!((copy.machine.applied(), copy.value("x")), (applied, Some(&b"1"[..])));
-    assert_eq!(copy.run(3, 1, false, put("x", "later")), done_at(applied.0 + 1, 3, step(StepResult::Put)));
+    assert_eq!(copy.run(3, 1, false, put("x", "later")), done_at(applied.0 + 1, 4, step(StepResult::Put)));
     for driver in [&mut original, &mut copy] {
         assert_eq!(driver.run(2, 1, false, cas("x", Some("0"), "1")), first, "a retry is recognised");
     }

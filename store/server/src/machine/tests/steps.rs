@@ -38,31 +38,32 @@ fn values(results: &[StepResult]) -> Vec<Option<Bytes>> {
 #[test]
 fn every_revision_can_be_read_until_it_is_compacted() {
     let mut driver = Driver::new(8, Defects::NONE);
-    driver.done(put("a", "1")); // Revision 1.
+    driver.done(put("a", "1")); // Revision 2.
     driver.done(put("b", "1"));
     driver.done(put("a", "2"));
     driver.done(Operation::delete("b"));
-    driver.done(put("b", "3")); // Revision 5.
-    let history = |driver: &Driver| (0..=5).map(|at| driver.at(at, "b")).collect::<Vec<_>>();
+    driver.done(put("b", "3")); // Revision 6.
+    let history = |driver: &Driver| (1..=6).map(|at| driver.at(at, "b")).collect::<Vec<_>>();
     let some = |text| Ok(Some(bytes(text)));
     assert_eq!(history(&driver), [Ok(None), Ok(None), some("1"), some("1"), Ok(None), some("3")]);
-    assert_eq!(driver.at(2, "a"), some("1"));
-    assert_eq!(driver.at(6, "a"), Err(RevisionProblem::Future { current: Revision(5) }));
+    assert_eq!(driver.at(3, "a"), some("1"));
+    assert_eq!(driver.at(7, "a"), Err(RevisionProblem::Future { current: Revision(6) }));
 
     let compact = |revision| Operation::Compact { revision: Revision(revision) };
-    assert_eq!(driver.done(compact(6)), Done::Revision(RevisionProblem::Future { current: Revision(5) }));
-    assert_eq!(driver.done(compact(4)), Done::Compacted { first: Revision(4) });
+    assert_eq!(driver.done(compact(7)), Done::Revision(RevisionProblem::Future { current: Revision(6) }));
+    assert_eq!(driver.done(compact(5)), Done::Compacted { first: Revision(5) });
     assert_eq!(
-        driver.done(compact(2)),
-        Done::Compacted { first: Revision(4) },
+        driver.done(compact(3)),
+        Done::Revision(RevisionProblem::Compacted { first: Revision(5) }),
         "the compaction point never moves back"
     );
-    let gone = Err(RevisionProblem::Compacted { first: Revision(4) });
+    let gone = Err(RevisionProblem::Compacted { first: Revision(5) });
     assert_eq!(history(&driver)[2..], [gone.clone(), gone.clone(), Ok(None), some("3")]);
-    assert_eq!(driver.at(4, "a"), some("2"));
+    assert_eq!(driver.at(5, "a"), some("2"));
     let watch = |from| driver.machine.changes(Revision(from), &all(""), 10, 1000).map(|batch| batch.through);
-    assert_eq!(watch(4), Err(Revision(5)), "the changes of the revision at the compaction point are gone");
-    assert_eq!(watch(5), Ok(Revision(5)));
+    assert_eq!(watch(4), Err(Revision(5)));
+    assert_eq!(watch(5), Ok(Revision(6)), "the changes at the compaction point stay");
+    driver.done(compact(6));
     assert_eq!(driver.machine.state.keys.past_len(), 0, "unreadable versions are freed");
 }
 
@@ -73,8 +74,8 @@ fn old_revisions_are_compacted_automatically() {
         driver.done(put("x", &number.to_string()));
         assert!(driver.machine.state.keys.past_len() <= 11);
     }
-    assert_eq!(driver.at(989, "x"), Err(RevisionProblem::Compacted { first: Revision(990) }));
-    assert_eq!(driver.at(990, "x"), Ok(Some(bytes("989"))));
+    assert_eq!(driver.at(990, "x"), Err(RevisionProblem::Compacted { first: Revision(991) }));
+    assert_eq!(driver.at(991, "x"), Ok(Some(bytes("989"))));
 }
 
 #[test]
@@ -90,13 +91,13 @@ fn transaction_runs_one_branch_and_its_steps_see_each_other() {
         ["1", "2!", "3"].map(|text| Some(bytes(text)))
     );
     let StepResult::Value(Some(record)) = &results[3] else { panic!("{results:?}") };
-    assert_eq!((record.version, record.created, record.modified), (2, Revision(1), Revision(2)));
-    assert_eq!(driver.machine.revision(), Revision(2), "a transaction is one revision");
+    assert_eq!((record.version, record.created, record.modified), (2, Revision(2), Revision(3)));
+    assert_eq!(driver.machine.revision(), Revision(3), "a transaction is one revision");
 
     let done = driver.transact(conditions, then, vec![get("x")]);
     let Done::Transaction { held: false, results } = done else { panic!("{done:?}") };
     assert_eq!(values(&results), [Some(bytes("2!"))]);
-    assert_eq!(driver.machine.revision(), Revision(2), "a read-only transaction adds no revision");
+    assert_eq!(driver.machine.revision(), Revision(3), "a read-only transaction adds no revision");
 }
 
 #[test]

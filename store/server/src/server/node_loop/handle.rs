@@ -7,10 +7,11 @@ use labrys_raft::{LogIndex, Message};
 use tokio::sync::{oneshot, watch};
 
 use super::NodeLoop;
+use crate::api::LeaderChange;
 use crate::client::AttemptError;
 use crate::client::logic::Reply;
-use crate::machine::Revision;
 use crate::server::replica::{ClientRequest, SnapshotEvent};
+use crate::server::watches::Sleepers;
 
 /// Retry interval of [`NodeHandle::inspect`] while the queue is full.
 const FULL_QUEUE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -33,7 +34,9 @@ pub(super) enum LoopInput {
 #[derive(Clone)]
 pub struct NodeHandle {
     pub(super) queue: SyncSender<LoopInput>,
-    pub(super) revisions: watch::Receiver<Revision>,
+    pub(super) sleepers: Sleepers,
+    pub(super) applied: watch::Receiver<LogIndex>,
+    pub(super) leadership: watch::Receiver<LeaderChange>,
     pub(super) snapshot_index: watch::Receiver<LogIndex>,
 }
 
@@ -58,9 +61,40 @@ impl NodeHandle {
         !matches!(self.queue.try_send(LoopInput::Peer(messages)), Err(TrySendError::Disconnected(_)))
     }
 
-    /// Subscribes to the latest applied revision. The channel closes when the loop exits.
-    pub fn revisions(&self) -> watch::Receiver<Revision> {
-        self.revisions.clone()
+    pub fn sleepers(&self) -> &Sleepers {
+        &self.sleepers
+    }
+
+    /// Returns the term and its leader.
+    pub fn leadership(&self) -> LeaderChange {
+        *self.leadership.borrow()
+    }
+
+    pub fn has_applied(&self, index: LogIndex) -> bool {
+        *self.applied.borrow() >= index
+    }
+
+    /// Waits until the node has applied `index`, or has stopped.
+    pub async fn await_applied(&self, index: LogIndex) {
+        let _ = self.applied.clone().wait_for(|applied| *applied >= index).await;
+    }
+
+    /// Waits until the node has known no leader for this long, or has stopped.
+    pub async fn leaderless_for(&self, time: Duration) {
+        let mut leadership = self.leadership.clone();
+        while leadership.wait_for(|it| it.leader.is_none()).await.is_ok() {
+            if !matches!(
+                tokio::time::timeout(time, leadership.wait_for(|it| it.leader.is_some())).await,
+                Ok(Ok(_))
+            ) {
+                return;
+            }
+        }
+    }
+
+    /// Waits until the loop has exited.
+    pub async fn stopped(&self) {
+        let _ = self.leadership.clone().wait_for(|_| false).await;
     }
 
     /// Waits for a durable snapshot of everything applied so far, and returns its index. Returns `None` if the node is

@@ -23,10 +23,10 @@ use super::failpoints::{self, Failpoints, Point, Reached};
 use super::links::Link;
 use super::replica::{Replica, ReplicaInput, ReplicaOutput, SnapshotJob};
 use super::run::Fatal;
+use super::watches::Sleepers;
 use crate::api::{LeaderChange, NodeStatus};
 use crate::client::logic::Reply;
 use crate::client::{AttemptError, Success};
-use crate::machine::Revision;
 
 use handle::LoopInput;
 pub use handle::NodeHandle;
@@ -38,7 +38,7 @@ const BATCH_INPUTS: usize = 512;
 /// Number of leader changes to keep for the status.
 const KEPT_LEADER_CHANGES: usize = 32;
 
-/// Starts a link to a node. Returns `None` for an invalid address.
+/// Starts a link to a node. Returns `None` for an invalid address, or while the cluster's id is unknown.
 pub type Connect = Box<dyn Fn(NodeId, &str) -> Option<Link> + Send>;
 
 pub struct NodeLoop {
@@ -48,7 +48,9 @@ pub struct NodeLoop {
     persisted: Sequence,
     next_token: u64,
     waiting: HashMap<Token, oneshot::Sender<Reply>>,
-    revisions: watch::Sender<Revision>,
+    sleepers: Sleepers,
+    applied: watch::Sender<LogIndex>,
+    leadership: watch::Sender<LeaderChange>,
     snapshot_index: watch::Sender<LogIndex>,
     leader_changes: VecDeque<LeaderChange>,
     inputs: Vec<ReplicaInput>,
@@ -76,8 +78,8 @@ pub struct NodeParts {
 impl NodeLoop {
     pub fn new(node: NodeParts) -> (NodeLoop, NodeHandle) {
         let (sender, queue) = sync_channel(QUEUE_INPUTS);
-        let (revisions, seen_revisions) = watch::channel(node.replica.machine().revision());
-        let (snapshot_index, seen_snapshot_index) = watch::channel(node.replica.raft().status().snapshot);
+        let status = node.replica.raft().status();
+        let sleepers = Sleepers::new(node.replica.machine().revision());
         let node_loop = NodeLoop {
             node,
             queue,
@@ -85,14 +87,21 @@ impl NodeLoop {
             persisted: Sequence(0),
             next_token: 1,
             waiting: HashMap::new(),
-            revisions,
-            snapshot_index,
+            sleepers,
+            applied: watch::Sender::new(status.applied),
+            leadership: watch::Sender::new(LeaderChange { term: status.term.0, leader: None }),
+            snapshot_index: watch::Sender::new(status.snapshot),
             leader_changes: VecDeque::new(),
             inputs: Vec::new(),
             outputs: Vec::new(),
         };
-        let (revisions, snapshot_index) = (seen_revisions, seen_snapshot_index);
-        let handle = NodeHandle { queue: sender, revisions, snapshot_index };
+        let handle = NodeHandle {
+            queue: sender,
+            sleepers: node_loop.sleepers.clone(),
+            applied: node_loop.applied.subscribe(),
+            leadership: node_loop.leadership.subscribe(),
+            snapshot_index: node_loop.snapshot_index.subscribe(),
+        };
         (node_loop, handle)
     }
 
@@ -135,8 +144,9 @@ impl NodeLoop {
             self.inputs[0] = ReplicaInput::Tick { now_ms: awake_ms.unwrap_or_else(|| self.now_ms()) };
             self.pass(Point::BeforeStep)?;
             self.node.replica.handle(self.inputs.drain(..), &mut self.outputs);
-            let latest = self.node.replica.machine().revision();
-            self.revisions.send_if_modified(|revision| std::mem::replace(revision, latest) != latest);
+            self.sleepers.lock().update(self.node.replica.machine());
+            let applied = self.node.replica.machine().applied();
+            self.applied.send_if_modified(|index| std::mem::replace(index, applied) != applied);
             self.perform()?;
             // Publish the snapshot index only after the outputs that result from the snapshot, such as log compaction, have been issued.
             let snapshot = self.node.replica.raft().status().snapshot;
@@ -341,6 +351,7 @@ impl NodeLoop {
                 self.leader_changes.pop_front();
             }
             self.leader_changes.push_back(change);
+            self.leadership.send_replace(change);
         }
     }
 }

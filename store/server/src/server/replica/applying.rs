@@ -66,6 +66,9 @@ pub(super) fn reply_of(outcome: Outcome) -> Reply {
         Outcome::SequencePassed => {
             (AttemptError::SequencePassed, "a later write of the session has been carried out")
         }
+        Outcome::Forgotten => {
+            (AttemptError::ReplyForgotten, "the write was executed, but its large reply is no longer kept")
+        }
         Outcome::Malformed => (AttemptError::Malformed, "the state machine cannot decode the command"),
         Outcome::TooManySessions => (
             AttemptError::Overloaded,

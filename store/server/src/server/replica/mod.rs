@@ -253,6 +253,11 @@ impl Replica {
         }
     }
 
+    /// Returns this node's estimate of the log time.
+    pub fn log_time_ms(&self) -> u64 {
+        self.clock.stamp_ms(self.now_ms)
+    }
+
     /// Returns the state machine.
     pub fn machine(&self) -> &Machine {
         &self.machine

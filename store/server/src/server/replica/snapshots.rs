@@ -128,6 +128,11 @@ impl Replica {
         }
     }
 
+    /// Returns the size of the newest snapshot.
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.snapshots.last_bytes
+    }
+
     fn note_snapshot(&mut self, snapshot: &Snapshot) {
         (self.snapshots.last, self.snapshots.last_bytes) = (snapshot.index(), snapshot.length_bytes);
     }

@@ -1,6 +1,7 @@
 //! Startup errors and fatal errors.
 
 use std::io;
+use std::path::PathBuf;
 
 use thiserror::Error;
 
@@ -22,6 +23,8 @@ pub enum StartError {
     Raft(#[from] labrys_raft::StartError),
     #[error(transparent)]
     Address(#[from] AddressError),
+    #[error("cannot restore {file}: {source}")]
+    Backup { file: PathBuf, source: io::Error },
     #[error("cannot {action}: {source}")]
     System { action: &'static str, source: io::Error },
 }

@@ -1,6 +1,7 @@
 //! Startup and shutdown of a node.
 
 mod errors;
+mod from_backup;
 mod options;
 mod restore;
 
@@ -15,14 +16,16 @@ use std::time::Duration;
 use labrys_raft::{LogIndex, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
-use tonic::service::interceptor::InterceptedService;
+use tonic::service::InterceptorLayer;
 use tracing::{info, warn};
 
 use super::addresses::Addresses;
 use super::clock::Clock;
+use super::cluster_id::ClusterId;
 use super::connections::{self, Connections, Listener};
 use super::data_dir::{self, Identity, OpenedDirectory};
 use super::disk_thread::{self, DiskQueue};
+use super::etcd::{self, Etcd};
 use super::failpoints::{FailpointCommand, Failpoints};
 use super::links;
 use super::metrics;
@@ -31,12 +34,19 @@ use super::oracle::OracleService;
 use super::replica::Replica;
 use super::services::Services;
 use super::snapshot_thread;
+use crate::api::etcd::services::cluster_server::ClusterServer;
+use crate::api::etcd::services::health_server::HealthServer;
+use crate::api::etcd::services::k_v_server::KVServer;
+use crate::api::etcd::services::lease_server::LeaseServer;
+use crate::api::etcd::services::maintenance_server::MaintenanceServer;
+use crate::api::etcd::services::watch_server::WatchServer;
 use crate::api::limits::MAX_MESSAGE_BYTES;
 use crate::api::node_server::NodeServer;
 use crate::client::transport::{Remote, chain};
 use crate::disk::RealDisk;
 
 pub use errors::{Fatal, StartError};
+pub use from_backup::create_from_backup;
 pub use options::ServerOptions;
 pub use restore::{Restored, restore};
 
@@ -77,7 +87,7 @@ impl Server {
         let system = |action| move |source| StartError::System { action, source };
         let initial_members = if options.join { BTreeMap::new() } else { options.peers.clone() };
         let OpenedDirectory { disk: real_disk, identity, lock } =
-            data_dir::open(&options.data_dir, id, &initial_members)?;
+            data_dir::open(&options.data_dir, id, &initial_members, options.cluster_id)?;
         let mut options = options.clone();
         options.set_initial_members(&identity.members);
         let snapshot_disk = RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
@@ -89,6 +99,7 @@ impl Server {
         if !identity.has_initial_members(&initial_members) {
             check_members(&identity, &replica, &initial_members)?;
         }
+        let cluster = Arc::new(ClusterId::new(identity, options.data_dir.clone()));
         let (term, snapshot) = (replica.raft().status().term.0, replica.raft().status().snapshot.0);
 
         let address = listener.local_addr().map_err(system("use the listening socket"))?;
@@ -106,7 +117,7 @@ impl Server {
             disk: Arc::clone(&disk),
             snapshots,
             addresses: addresses.clone(),
-            connect: connector(&options),
+            connect: connector(&options, Arc::clone(&cluster)),
             tick_interval: Duration::from_millis((options.raft.heartbeat_interval_ms / 4).max(1)),
             defects: options.raft.defects,
             clock: clock.clone(),
@@ -128,6 +139,8 @@ impl Server {
 
         let (shutdown, shutdown_requested) = oneshot::channel();
         let services = Services {
+            id,
+            cluster,
             handle: handle.clone(),
             addresses,
             disk: Arc::clone(&disk),
@@ -246,12 +259,14 @@ fn check_members(
 }
 
 /// Returns a function that starts the link to a peer on the current tokio runtime.
-fn connector(options: &ServerOptions) -> Connect {
+fn connector(options: &ServerOptions, cluster: Arc<ClusterId>) -> Connect {
     let runtime = tokio::runtime::Handle::current();
     let address = options.peers.get(&options.raft.id.0).cloned().unwrap_or_default();
     let security = options.security.clone();
-    let own = links::Introduction { node: options.raft.id, address, peer_token: security.peer_token() };
+    let own =
+        links::Introduction { node: options.raft.id, address, peer_token: security.peer_token(), cluster };
     Box::new(move |peer, address| {
+        own.cluster.get()?;
         let _entered = runtime.enter();
         Some(links::start(peer, Remote::new(address, &security).ok()?, own.clone()))
     })
@@ -291,14 +306,21 @@ async fn serve(
     let node = NodeServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let security = Arc::clone(&services.security);
     let server = security.server().map_err(|error| chain(&error))?;
-    let node = InterceptedService::new(node, move |call| connections::admit_client(&security, call));
+    let etcd = Etcd::new(services.clone());
     server
+        .layer(InterceptorLayer::new(move |call| connections::admit_client(&security, call)))
         .max_concurrent_streams(Some(MAX_STREAMS))
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(10)))
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .add_service(node)
+        .add_service(KVServer::new(etcd.clone()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES))
+        .add_service(WatchServer::new(etcd.clone()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES))
+        .add_service(LeaseServer::new(etcd.clone()))
+        .add_service(ClusterServer::new(etcd.clone()))
+        .add_service(MaintenanceServer::new(etcd.clone()))
+        .add_service(HealthServer::new(etcd))
         .serve_with_incoming_shutdown(listener.incoming(), async {
             let _ = shutdown_requested.await;
         })

@@ -21,6 +21,8 @@ pub struct ServerOptions {
     pub listen: String,
     /// Whether to wait to be added to a cluster instead of founding one. `peers` then needs only this node.
     pub join: bool,
+    /// The cluster's id for a new data directory, if it is not to follow from `peers` or from the first leader that calls.
+    pub cluster_id: Option<u64>,
     /// The directory for the log and snapshots.
     pub data_dir: PathBuf,
     /// The file from which the node reads commands for [`injected`](crate::server::clock::injected) clock faults.
@@ -62,6 +64,7 @@ impl ServerOptions {
             peers: BTreeMap::new(),
             listen: String::new(),
             join: false,
+            cluster_id: None,
             data_dir,
             clock_file: None,
             wall_clock: false,

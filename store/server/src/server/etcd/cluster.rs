@@ -1,0 +1,134 @@
+//! The list of members, and a node's status, backup and health.
+
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use labrys_raft::NodeId;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::{Answer, Etcd};
+use crate::api::etcd::services::cluster_server::Cluster;
+use crate::api::etcd::services::health_server::Health;
+use crate::api::etcd::services::maintenance_server::Maintenance;
+use crate::api::etcd::{
+    Empty, HealthCheckRequest, HealthCheckResponse, Member, MemberListRequest, MemberListResponse,
+    ResponseHeader, ServingStatus, SnapshotResponse, StatusResponse,
+};
+use crate::snapshots::backup::Backup;
+
+/// The version of etcd with which the tests compare the store. Clients choose features by it.
+const VERSION: &str = "3.4.23";
+
+/// Each backup in progress holds a thread and a version of the state.
+pub const MAX_BACKUPS: usize = 2;
+/// A client that reads nothing for so long loses its turn.
+const MAX_STALL: Duration = Duration::from_secs(60);
+const CHUNK_BYTES: usize = 256 * 1024;
+
+#[tonic::async_trait]
+impl Cluster for Etcd {
+    async fn member_list(&self, request: Request<MemberListRequest>) -> Answer<MemberListResponse> {
+        if request.get_ref().linearizable {
+            self.catch_up().await?;
+        }
+        let (header, membership) = self.inspect(|node| node.replica().raft().membership().clone()).await?;
+        let member = |id: NodeId| {
+            let endpoint =
+                self.node.addresses.of(id).and_then(|address| self.node.security.endpoint(&address).ok());
+            let urls =
+                Vec::from_iter(endpoint.map(|it| it.uri().to_string().trim_end_matches('/').to_owned()));
+            Member {
+                id: id.0,
+                name: id.to_string(),
+                peer_urls: urls.clone(),
+                client_urls: urls,
+                is_learner: !membership.is_voter(id),
+            }
+        };
+        let members = membership.members().into_iter().map(member).collect();
+        Ok(Response::new(MemberListResponse { header: Some(header), members }))
+    }
+}
+
+#[tonic::async_trait]
+impl Maintenance for Etcd {
+    async fn status(&self, _: Request<Empty>) -> Answer<StatusResponse> {
+        let (header, (status, snapshot_bytes)) =
+            self.inspect(|node| (node.status(None), node.replica().snapshot_bytes())).await?;
+        Ok(Response::new(StatusResponse {
+            header: Some(header),
+            version: VERSION.to_owned(),
+            db_size: (snapshot_bytes + self.node.disk.log_bytes()).cast_signed(),
+            leader: status.leader.unwrap_or(0),
+            raft_index: status.commit_index,
+            raft_term: status.term,
+            raft_applied_index: status.applied_index,
+            is_learner: status.membership.learners.contains(&self.node.id),
+        }))
+    }
+
+    type SnapshotStream = ReceiverStream<Result<SnapshotResponse, Status>>;
+
+    /// Sends what this node has applied. That needs no majority.
+    async fn snapshot(&self, _: Request<Empty>) -> Answer<Self::SnapshotStream> {
+        let permit = Arc::clone(&self.backups)
+            .try_acquire_owned()
+            .map_err(|_| Status::resource_exhausted("other backups are in progress"))?;
+        let (header, state) = self.inspect(|node| node.replica().machine().snapshot()).await?;
+        let (sender, responses) = mpsc::channel(1);
+        tokio::task::spawn_blocking(move || {
+            let sent = Backup::of(state).and_then(|backup| {
+                let chunks = Chunks { sender: &sender, header, remaining_bytes: backup.size_bytes() };
+                backup.write_to(BufWriter::with_capacity(CHUNK_BYTES, chunks))
+            });
+            if let Err(error) = sent {
+                tokio::spawn(async move { sender.send(Err(error.into())).await });
+            }
+            drop(permit);
+        });
+        Ok(Response::new(ReceiverStream::new(responses)))
+    }
+}
+
+struct Chunks<'a> {
+    sender: &'a mpsc::Sender<Result<SnapshotResponse, Status>>,
+    header: ResponseHeader,
+    remaining_bytes: u64,
+}
+
+impl Write for Chunks<'_> {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let chunk = &data[..data.len().min(CHUNK_BYTES)];
+        let remaining_bytes = self.remaining_bytes - chunk.len() as u64;
+        let response = SnapshotResponse {
+            header: Some(self.header.clone()),
+            remaining_bytes,
+            blob: Bytes::copy_from_slice(chunk),
+        };
+        tokio::runtime::Handle::current()
+            .block_on(self.sender.send_timeout(Ok(response), MAX_STALL))
+            .map_err(|_| io::ErrorKind::BrokenPipe)?;
+        self.remaining_bytes = remaining_bytes;
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tonic::async_trait]
+impl Health for Etcd {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Answer<HealthCheckResponse> {
+        if !request.get_ref().service.is_empty() {
+            return Err(Status::not_found("only the whole node has a health: leave `service` empty"));
+        }
+        let (_, leader) = self.inspect(|node| node.status(None).leader).await?;
+        let status = if leader.is_some() { ServingStatus::Serving } else { ServingStatus::NotServing };
+        Ok(Response::new(HealthCheckResponse { status: status.into() }))
+    }
+}

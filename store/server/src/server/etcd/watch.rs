@@ -1,0 +1,215 @@
+//! The service `Watch`. One stream carries many watches.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::ranges::{MAX_REPLY_MIB, key_value, range_of, revision_of, successor};
+use super::{Answer, Etcd, errors};
+use crate::api::etcd::services::watch_server::Watch;
+use crate::api::etcd::{Event, EventType, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::machine::{Change, ChangeBatch, Revision};
+use crate::server::feed::{Feed, PROGRESS_INTERVAL};
+use crate::server::watches::WatchId;
+
+/// A response with this id concerns the whole stream.
+const NO_WATCH: WatchId = -1;
+const MAX_WATCHES_PER_STREAM: usize = 65_536;
+const MAX_KEY_BYTES: usize = 4096;
+
+/// A client may ask for an error if the node is cut off. That comes after so long without a leader, as in etcd.
+const MAX_LEADERLESS: Duration = Duration::from_secs(3);
+
+#[tonic::async_trait]
+impl Watch for Etcd {
+    type WatchStream = ReceiverStream<Result<WatchResponse, Status>>;
+
+    async fn watch(&self, requests: Request<Streaming<WatchRequest>>) -> Answer<Self::WatchStream> {
+        let needs_leader = requests.metadata().get("hasleader").is_some_and(|value| value == "true");
+        let (sender, responses) = mpsc::channel(1);
+        let node = self.node.handle.clone();
+        let stream = Stream {
+            etcd: self.clone(),
+            feed: Feed::new(node.clone()),
+            sender: sender.clone(),
+            watches: BTreeMap::new(),
+            next_id: 0,
+        };
+        tokio::spawn(async move {
+            let error = tokio::select! {
+                Err(error) = stream.serve(requests.into_inner()) => error,
+                () = node.leaderless_for(MAX_LEADERLESS), if needs_leader => errors::no_leader(),
+                () = sender.closed() => return,
+            };
+            let _ = sender.send(Err(error)).await;
+        });
+        Ok(Response::new(ReceiverStream::new(responses)))
+    }
+}
+
+struct Stream {
+    etcd: Etcd,
+    feed: Feed,
+    sender: mpsc::Sender<Result<WatchResponse, Status>>,
+    watches: BTreeMap<WatchId, WatchCreateRequest>,
+    next_id: WatchId,
+}
+
+impl Stream {
+    /// The watches go on after the client's last request.
+    async fn serve(mut self, mut requests: Streaming<WatchRequest>) -> Result<(), Status> {
+        let mut ticks = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut has_requests, mut wants_progress) = (true, false);
+        loop {
+            tokio::select! {
+                request = requests.message(), if has_requests => match request? {
+                    Some(WatchRequest { create: Some(watch), .. }) => self.create(watch).await?,
+                    Some(WatchRequest { cancel: Some(watch), .. }) => self.cancel(watch.watch_id, 0).await?,
+                    Some(WatchRequest { progress: Some(_), .. }) => wants_progress = true,
+                    Some(_) => return Err(errors::unsupported("this kind of request in a watch")),
+                    None => has_requests = false,
+                },
+                next = self.feed.next() => match next.ok_or_else(errors::stopped)? {
+                    (id, Ok(batch)) => self.send_events(id, batch).await?,
+                    (id, Err(first)) => self.cancel(id, first.0.cast_signed()).await?,
+                },
+                _ = ticks.tick() => self.notify_of_progress().await?,
+            }
+            if wants_progress
+                && let Some(through) = self.feed.through()
+                && self.watches.values().all(|watch| has_begun(watch, through))
+            {
+                wants_progress = false;
+                self.send(self.response(NO_WATCH, through)).await?;
+            }
+        }
+    }
+
+    async fn create(&mut self, mut watch: WatchCreateRequest) -> Result<(), Status> {
+        if watch.key.is_empty() {
+            watch.key = successor(&[]);
+        }
+        if let Some(reason) = self.objection_to(&watch) {
+            let cancel_reason = reason.to_owned();
+            return self
+                .send(WatchResponse {
+                    created: true,
+                    canceled: true,
+                    cancel_reason,
+                    ..self.response(NO_WATCH, self.revision())
+                })
+                .await;
+        }
+        let id = if watch.watch_id == 0 { self.new_id() } else { watch.watch_id };
+        let added =
+            self.feed.add(id, range_of(&watch.key, &watch.range_end), revision_of(watch.start_revision));
+        let revision = added.await.ok_or_else(errors::stopped)?;
+        self.watches.insert(id, watch);
+        self.send(WatchResponse { created: true, ..self.response(id, revision) }).await
+    }
+
+    fn objection_to(&self, watch: &WatchCreateRequest) -> Option<&'static str> {
+        if range_of(&watch.key, &watch.range_end).is_empty() {
+            Some("mvcc: watcher range is empty")
+        } else if watch.watch_id != 0 && self.watches.contains_key(&watch.watch_id) {
+            Some("mvcc: duplicate watch ID provided on the WatchStream")
+        } else if watch.fragment {
+            Some("labrys-store does not support `fragment`")
+        } else if watch.key.len().max(watch.range_end.len()) > MAX_KEY_BYTES {
+            Some("the key of a watch may have at most 4 KiB")
+        } else if watch.filters.len() > 2 || !watch.filters.iter().copied().all(EventType::is_valid) {
+            Some("unknown or repeated filters")
+        } else if watch.watch_id < 0 || watch.start_revision < 0 {
+            Some("the id and the revision of a watch must not be negative")
+        } else if self.watches.len() >= MAX_WATCHES_PER_STREAM {
+            Some("the stream has as many watches as it may")
+        } else {
+            None
+        }
+    }
+
+    fn new_id(&mut self) -> WatchId {
+        while self.watches.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        self.next_id += 1;
+        self.next_id - 1
+    }
+
+    async fn cancel(&mut self, id: WatchId, compact_revision: i64) -> Result<(), Status> {
+        if self.watches.remove(&id).is_none() {
+            return Ok(());
+        }
+        self.feed.remove(id);
+        self.send(WatchResponse { canceled: true, compact_revision, ..self.response(id, self.revision()) })
+            .await
+    }
+
+    async fn send_events(&mut self, id: WatchId, batch: ChangeBatch) -> Result<(), Status> {
+        let watch = &self.watches[&id];
+        let mut events = Vec::new();
+        for changed in batch.revisions {
+            events.extend(
+                changed.changes.into_iter().map(|change| event_of(change, changed.revision, watch.prev_kv)),
+            );
+        }
+        events.retain(|event| !watch.filters.contains(&event.kind));
+        if events.is_empty() {
+            return Ok(());
+        }
+        if events.iter().map(prost::Message::encoded_len).sum::<usize>() > MAX_REPLY_MIB << 20 {
+            self.watches.remove(&id);
+            self.feed.remove(id);
+            let cancel_reason =
+                format!("with `prev_kv`, the events of a revision exceed {MAX_REPLY_MIB} MiB");
+            return self
+                .send(WatchResponse { canceled: true, cancel_reason, ..self.response(id, self.revision()) })
+                .await;
+        }
+        self.send(WatchResponse { events, ..self.response(id, batch.through) }).await
+    }
+
+    async fn notify_of_progress(&self) -> Result<(), Status> {
+        let Some(through) = self.feed.through() else { return Ok(()) };
+        for (id, watch) in &self.watches {
+            if watch.progress_notify && has_begun(watch, through) {
+                self.send(self.response(*id, through)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn revision(&self) -> Revision {
+        self.etcd.node.handle.sleepers().lock().through
+    }
+
+    fn response(&self, watch_id: WatchId, revision: Revision) -> WatchResponse {
+        WatchResponse { header: Some(self.etcd.header(revision)), watch_id, ..WatchResponse::default() }
+    }
+
+    async fn send(&self, response: WatchResponse) -> Result<(), Status> {
+        self.sender.send(Ok(response)).await.map_err(|_| Status::cancelled("the client has gone"))
+    }
+}
+
+/// A client resumes after the last progress that it has heard of, so a node that lags behind it must report none.
+fn has_begun(watch: &WatchCreateRequest, through: Revision) -> bool {
+    revision_of(watch.start_revision).is_none_or(|start| start <= through.next())
+}
+
+fn event_of(Change { key, record, previous }: Change, revision: Revision, wants_previous: bool) -> Event {
+    let prev_kv = if wants_previous { previous.map(|record| key_value(key.clone(), &record)) } else { None };
+    let (kind, pair) = match record {
+        Some(record) => (EventType::Put, key_value(key, &record)),
+        None => (
+            EventType::Delete,
+            KeyValue { key, mod_revision: revision.0.cast_signed(), ..KeyValue::default() },
+        ),
+    };
+    Event { kind: kind.into(), kv: Some(pair), prev_kv }
+}

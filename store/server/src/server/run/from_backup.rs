@@ -1,0 +1,49 @@
+//! Makes the data directory of a new cluster's founder from a backup.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use labrys_raft::{Defects, LogIndex, SnapshotPoint, Term};
+
+use super::{ServerOptions, StartError};
+use crate::server::data_dir::{self, DataDirError};
+use crate::snapshots::{SnapshotStore, backup};
+
+/// Creates the data directory of `options`, which must not exist. It appears only when it is complete.
+///
+/// By default, the cluster's id follows from the backup and the founders. So no survivor of the old cluster gets in, nor does a node that has
+/// been restored from another backup, or from none.
+pub fn create_from_backup(file: &Path, options: &ServerOptions) -> Result<(), StartError> {
+    let directory = &options.data_dir;
+    let failed =
+        |source| DataDirError::Io { action: "restore a backup", directory: directory.clone(), source };
+    if directory.try_exists().map_err(failed)? {
+        return Err(failed(io::Error::other("it exists. Move it away, or name a new one")).into());
+    }
+    let (state, checksum) = File::open(file)
+        .and_then(backup::read)
+        .map_err(|source| StartError::Backup { file: file.to_owned(), source })?;
+    let derived = data_dir::cluster_of(&options.peers).wrapping_add(1 + u64::from(checksum));
+    let cluster = options.cluster_id.unwrap_or(derived);
+
+    let mut partial = directory.components().as_path().as_os_str().to_owned();
+    partial.push(".restoring");
+    let partial = Path::new(&partial);
+    if partial.exists() {
+        fs::remove_dir_all(partial).map_err(failed)?;
+    }
+    let opened = data_dir::open(partial, options.raft.id, &options.peers, Some(cluster))?;
+    let point = SnapshotPoint {
+        index: state.applied().max(LogIndex(1)),
+        term: Term(1),
+        membership: options.raft.initial.clone(),
+    };
+    SnapshotStore::open(Box::new(opened.disk), options.machine, Defects::NONE)?.take(
+        point,
+        &state,
+        &|| true,
+    )?;
+    fs::rename(partial, directory).map_err(failed)?;
+    Ok(File::open(directory.join("..")).and_then(|parent| parent.sync_all()).map_err(failed)?)
+}

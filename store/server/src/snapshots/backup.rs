@@ -1,0 +1,111 @@
+//! The format of a backup, which `etcdctl snapshot save` fetches and `labrys-store restore` reads.
+//!
+//! ```text
+//! magic │ applied index u64 │ length u64 │ the state machine's bytes │ zeros │ CRC32C of all before u32
+//! ```
+//!
+//! Numbers are little-endian. The zeros make the size 32 more than a multiple of 512, without which etcdctl takes it for truncated.
+
+use std::io::{self, BufReader, Read, Write};
+
+use crc32c::{Crc32cReader, Crc32cWriter};
+use labrys_raft::{Defects, LogIndex};
+
+use crate::machine::{Machine, MachineOptions, MachineSnapshot};
+
+const MAGIC: [u8; 8] = *b"LbrysBk1";
+/// The header and the checksum.
+const FRAME_BYTES: u64 = 28;
+
+fn padding_bytes(state_bytes: u64) -> u64 {
+    (32 - FRAME_BYTES).wrapping_sub(state_bytes) % 512
+}
+
+/// A backup that is ready to be written.
+pub struct Backup {
+    state: MachineSnapshot,
+    state_bytes: u64,
+}
+
+struct Counter(u64);
+
+impl Write for Counter {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.0 += data.len() as u64;
+        Ok(data.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Backup {
+    /// Measures the state, in O(bytes).
+    pub fn of(state: MachineSnapshot) -> io::Result<Backup> {
+        let mut counter = Counter(0);
+        state.write_to(&mut counter)?;
+        Ok(Backup { state, state_bytes: counter.0 })
+    }
+
+    /// Returns the size of the file.
+    pub fn size_bytes(&self) -> u64 {
+        FRAME_BYTES + self.state_bytes + padding_bytes(self.state_bytes)
+    }
+
+    /// Writes the file, in many small parts, and flushes `sink`.
+    pub fn write_to(&self, sink: impl Write) -> io::Result<()> {
+        let mut sink = Crc32cWriter::new(sink);
+        sink.write_all(
+            [MAGIC, self.state.applied().0.to_le_bytes(), self.state_bytes.to_le_bytes()].as_flattened(),
+        )?;
+        self.state.write_to(&mut sink)?;
+        io::copy(&mut io::repeat(0).take(padding_bytes(self.state_bytes)), &mut sink)?;
+        let checksum = sink.crc32c();
+        sink.write_all(&checksum.to_le_bytes())?;
+        sink.flush()
+    }
+}
+
+/// Returns the state in a backup, and its checksum. Fails if the backup is damaged or truncated.
+pub fn read(source: impl Read) -> io::Result<(MachineSnapshot, u32)> {
+    let mut source = Crc32cReader::new(BufReader::new(source));
+    let mut header = [[0; 8]; 3];
+    source.read_exact(header.as_flattened_mut())?;
+    let [MAGIC, applied, state_bytes] = header else {
+        return Err(io::Error::other("it is not a backup of labrys-store"));
+    };
+    let (applied, state_bytes) = (LogIndex(u64::from_le_bytes(applied)), u64::from_le_bytes(state_bytes));
+    let machine = Machine::restore(
+        &mut (&mut source).take(state_bytes),
+        applied,
+        MachineOptions::default(),
+        Defects::NONE,
+    )?;
+    io::copy(&mut (&mut source).take(padding_bytes(state_bytes)), &mut io::sink())?;
+    let (checksum, mut rest) = (source.crc32c(), Vec::new());
+    source.take(5).read_to_end(&mut rest)?;
+    if rest != checksum.to_le_bytes() {
+        return Err(io::Error::other("its checksum is wrong"));
+    }
+    Ok((machine.snapshot(), checksum))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_damage_and_any_truncation_is_noticed() {
+        let backup = Backup::of(Machine::new(MachineOptions::default(), Defects::NONE).snapshot()).unwrap();
+        let mut file = Vec::new();
+        backup.write_to(&mut file).unwrap();
+        assert_eq!((file.len() as u64, file.len() % 512), (backup.size_bytes(), 32));
+        assert!(read(&file[..]).is_ok());
+        for position in 0..file.len() {
+            let mut damaged = file.clone();
+            damaged[position] ^= 1;
+            assert!(read(&damaged[..]).is_err() && read(&file[..position]).is_err(), "{position}");
+        }
+    }
+}
