@@ -8,7 +8,10 @@ use labrys_prerequisites::requires;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::{ENVIRONMENT, Process, USAGE, finish, free_port, labrys, names_in, root, run, verdict};
+use crate::common::{
+    ENVIRONMENT, INVALID, Process, USAGE, check_of, expect_effects, finish, free_port, labrys, names_in,
+    root, run, verdict,
+};
 
 /// Returns a directory with a copy of the example system in `my-db`.
 fn example() -> TempDir {
@@ -400,6 +403,27 @@ fn tested(system: &str, options: &str) -> Value {
 fn etcd_is_linearizable_under_the_default_faults() {
     let verdict = tested("etcd", "--time-limit 10s --nemesis-interval 2s");
     assert_eq!(verdict["validity"], "valid", "{verdict:#}");
+}
+
+#[requires("/usr/lib/python3/dist-packages/etcd3")]
+#[test]
+fn a_client_library_for_etcd_passes_against_the_store_and_catches_a_defect() {
+    let directory = tempfile::tempdir().unwrap();
+    let test = |options: &str| {
+        let mut command = labrys(directory.path(), &format!("test --json --seed 1 {options}"));
+        finish(command.arg("--system").arg(root().join("docs/examples/etcd-library")))
+    };
+    let plan = "faults = [
+        { at-ms = 500, duration-ms = 1500, kind = 'partition', shape = { apart = 'leader' } },
+        { at-ms = 3000, duration-ms = 1000, kind = 'kill', target = 'leader' },
+    ]";
+    fs::write(directory.path().join("plan.toml"), plan).unwrap();
+    let correct = test("--faults plan.toml --time-limit 5s").expect_code(0);
+    expect_effects(&correct.run_directory(), &["partition", "kill"]);
+
+    // This run stops at its first violation, which takes a few seconds.
+    let defective = test("--option defect=follower-read --time-limit 60s").expect_code(INVALID);
+    assert_eq!(check_of(&verdict(&defective.run_directory()), "linearizable")["validity"], "invalid");
 }
 
 #[requires("redis-server", "redis-sentinel")]

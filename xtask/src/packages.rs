@@ -26,6 +26,7 @@ const FOR_TESTS: &[Package] = &[
     ("nftables", "nft"),
     ("openssh-client", "ssh"),
     ("python3", "python3"),
+    ("python3-etcd3", "/usr/lib/python3/dist-packages/etcd3/__init__.py"),
     ("python3-pytest", "pytest-3"),
     ("skopeo", "skopeo"),
     ("umoci", "umoci"),
