@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use crate::defects::Defect;
 use crate::node::{Halted, Node, RoleState};
-use crate::snapshot_transfer::Transfer;
 use crate::types::{Effect, LogIndex, MessageBody, NodeId, Snapshot, Term, Wanted};
 
 /// A snapshot that is being received.
@@ -153,12 +152,6 @@ impl Node {
             let snapshot = transfer.snapshot.clone();
             self.send(to, MessageBody::InstallSnapshot { snapshot, offset, data, round });
         }
-    }
-
-    pub(crate) fn on_snapshot_unreadable(&mut self, index: LogIndex) {
-        let RoleState::Leader(leadership) = &mut self.role_state else { return };
-        let transfers = leadership.followers.iter_mut().filter_map(|(_, progress)| progress.transfer_mut());
-        transfers.filter(|transfer| transfer.snapshot.index() == index).for_each(Transfer::abandon);
     }
 
     pub(crate) fn on_snapshot_reply(&mut self, from: NodeId, round: u64, index: LogIndex, wanted: Wanted) {

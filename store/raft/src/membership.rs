@@ -23,6 +23,10 @@ use thiserror::Error;
 
 use crate::types::{LogIndex, NodeId};
 
+/// This leaves room for 2³² further members.
+const MAX_ID_STEP: u64 = 1 << 32;
+const MAX_LEARNERS: usize = 64;
+
 /// A cluster configuration. All lists are sorted and free of duplicates.
 ///
 /// A joining node has an empty configuration: it neither votes nor campaigns, and waits for a leader's appends.
@@ -71,6 +75,15 @@ pub enum ChangeRefusal {
     /// Ids are never reused.
     #[error("id {id} is or may have been in use: a new member needs one above {last}")]
     IdUsed { id: NodeId, last: NodeId },
+    /// Ids only grow, so a mistyped one could use them all up.
+    #[error("the id is too far above the last one, which is {last}")]
+    IdTooHigh { last: NodeId },
+    /// Each configuration must fit into a message.
+    #[error("a cluster may have at most {MAX_LEARNERS} learners")]
+    TooManyLearners,
+    /// The cluster could commit nothing afterwards, not even the reverse of the change.
+    #[error("too few of the remaining voters answer. Remove those that are down first")]
+    NoLiveMajority,
     /// There is no such member.
     #[error("node {0} is not a member")]
     NotAMember(NodeId),
@@ -188,6 +201,12 @@ impl Membership {
         let is_used = id <= self.last_id && !reuses_ids;
         if id.0 == 0 || is_used || self.contains(id) {
             return Err(ChangeRefusal::IdUsed { id, last: self.last_id });
+        }
+        if id.0.saturating_sub(self.last_id.0) > MAX_ID_STEP {
+            return Err(ChangeRefusal::IdTooHigh { last: self.last_id });
+        }
+        if self.learners.len() >= MAX_LEARNERS {
+            return Err(ChangeRefusal::TooManyLearners);
         }
         let mut next = self.clone();
         insert(&mut next.learners, id);

@@ -126,15 +126,10 @@ impl Progress {
         }
     }
 
-    /// Starts sending `snapshot` if the follower's next entry is compacted. Also replaces a transfer whose snapshot is
-    /// unreadable.
+    /// Starts sending `snapshot` if the follower's next entry is compacted.
     pub(crate) fn install_if_needed(&mut self, snapshot: &Snapshot, log: &Log) {
         let is_missing = log.term_at(LogIndex(self.next.0 - 1)).is_none();
-        let may_start = match &self.state {
-            State::Installing(transfer) => transfer.is_replaced_by(snapshot),
-            State::Probing { .. } | State::Streaming { .. } => true,
-        };
-        if is_missing && may_start {
+        if is_missing && self.transfer_index().is_none() {
             self.state = State::Installing(Transfer::new(snapshot.clone()));
         }
     }
@@ -308,11 +303,6 @@ mod tests {
         let compacted = Log::recovered(Some(&snapshot(9)), Vec::new());
         progress.install_if_needed(&snapshot(9), &compacted);
         assert_eq!(progress.transfer_index(), Some(LogIndex(5)), "the transfer in progress continues");
-        let mut other = Progress::probing(LogIndex(1), 0);
-        other.install_if_needed(&snapshot(5), &log);
-        other.transfer_mut().unwrap().abandon();
-        other.install_if_needed(&snapshot(9), &compacted);
-        assert_eq!(other.transfer_index(), Some(LogIndex(9)), "an unreadable snapshot is replaced");
         assert!(progress.accepted(LogIndex(5), in_round(1, 1), &compacted));
         progress.install_if_needed(&snapshot(9), &compacted);
         assert_eq!(progress.transfer_index(), Some(LogIndex(9)));

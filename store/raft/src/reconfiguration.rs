@@ -4,6 +4,7 @@
 //! - The leader must have committed an entry in its term. Otherwise consecutive leaders could use configurations with
 //!   disjoint majorities (Ongaro, raft-dev, 2015).
 //! - A learner is promoted only when it has all committed entries (thesis 4.2.1).
+//! - A majority of the new voters must answer the leader, as in etcd.
 //! - Once a joint configuration commits, the current leader appends the configuration that ends it, even if an earlier leader began the
 //!   change (thesis 4.3).
 //! - A leader that is removed or demoted keeps leading, without counting itself, until the change commits. Then it steps down (thesis
@@ -60,19 +61,31 @@ impl Node {
                 self.has_caught_up(leadership, *id).map_err(RefusalReason::ChangeRefused)?;
             }
         }
+        // This check would hide the defects, which need a leader that is cut off.
+        let is_careless = defects.has(Defect::MembershipTwoAtOnce) || defects.has(Defect::MembershipNoNoop);
+        let live = next
+            .voters
+            .iter()
+            .filter(|id| **id == self.config.id || self.is_live(leadership, **id, leadership.first_index));
+        if live.count() * 2 <= next.voters.len() && !is_careless {
+            return Err(RefusalReason::ChangeRefused(ChangeRefusal::NoLiveMajority));
+        }
         Ok(next)
+    }
+
+    /// Returns whether follower `id` has entry `index`, and has answered lately.
+    fn is_live(&self, leadership: &Leadership, id: NodeId, index: LogIndex) -> bool {
+        leadership.progress_of(id).is_some_and(|progress| {
+            progress.matched >= index && self.now_ms - progress.contact_ms < self.config.election_timeout_ms
+        })
     }
 
     /// Checks that learner `id` is responsive and has all committed entries.
     fn has_caught_up(&self, leadership: &Leadership, id: NodeId) -> Result<(), ChangeRefusal> {
-        let progress = leadership.progress_of(id);
-        let is_current = |matched| matched >= self.commit;
-        let is_responsive = |contact_ms| self.now_ms - contact_ms < self.config.election_timeout_ms;
-        if progress.is_some_and(|progress| is_current(progress.matched) && is_responsive(progress.contact_ms))
-        {
+        if self.is_live(leadership, id, self.commit) {
             return Ok(());
         }
-        let matched = progress.map_or(LogIndex(0), |progress| progress.matched);
+        let matched = leadership.progress_of(id).map_or(LogIndex(0), |progress| progress.matched);
         Err(ChangeRefusal::Lags { id, matched, commit: self.commit })
     }
 

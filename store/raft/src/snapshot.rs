@@ -29,10 +29,10 @@ use crate::queue::pop_front_if;
 use crate::types::{Effect, LogIndex, RefusalReason, Snapshot, SnapshotPoint};
 
 /// Maximum payload bytes retained before the snapshot. A follower further behind is sent the snapshot.
-const MAX_KEPT_BYTES: u64 = 64 * 1024 * 1024;
+const MAX_KEPT_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum payload bytes retained for followers that catch up from a snapshot. A slower follower is sent a newer
 /// snapshot.
-const MAX_HELD_BYTES: u64 = 256 * 1024 * 1024;
+const MAX_HELD_BYTES: u64 = 128 * 1024 * 1024;
 /// Maximum number of entries retained for followers that catch up from a snapshot. The byte limit alone is not enough, because entries may
 /// be empty.
 const MAX_HELD_ENTRIES: u64 = 1024 * 1024;

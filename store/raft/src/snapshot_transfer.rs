@@ -30,8 +30,6 @@ enum Phase {
     Reading,
     /// The chunk up to byte `end` was sent in `round`.
     Sent { end: u64, round: u64 },
-    /// The snapshot is unreadable.
-    Abandoned,
 }
 
 impl Transfer {
@@ -67,15 +65,6 @@ impl Transfer {
         true
     }
 
-    pub(crate) fn abandon(&mut self) {
-        self.phase = Phase::Abandoned;
-    }
-
-    /// Returns whether this transfer should be restarted with `newer`.
-    pub(crate) fn is_replaced_by(&self, newer: &Snapshot) -> bool {
-        self.phase == Phase::Abandoned && newer.index() > self.snapshot.index()
-    }
-
     pub(crate) fn answered(&mut self, wanted: Wanted, round: u64) {
         let Wanted::From(offset) = wanted else { return };
         if offset >= self.snapshot.length_bytes {
@@ -83,7 +72,7 @@ impl Transfer {
         }
         let is_new = match self.phase {
             Phase::Probing { .. } => true,
-            Phase::Ready | Phase::Reading | Phase::Abandoned => false,
+            Phase::Ready | Phase::Reading => false,
             Phase::Sent { end, round: sent } => offset >= end || round > sent,
         };
         if is_new {
@@ -115,23 +104,6 @@ mod tests {
         assert!(!transfer.has_read(60, 20, 1), "not the requested offset");
         assert!(!transfer.has_read(80, 21, 1), "beyond the end of the snapshot");
         assert!(transfer.has_read(80, 20, 1));
-    }
-
-    #[test]
-    fn unreadable_snapshot_is_replaced_by_a_newer_one() {
-        let mut transfer = transfer_of_100_bytes();
-        let newer = |index| {
-            let mut snapshot = transfer_of_100_bytes().snapshot;
-            snapshot.point.index = LogIndex(index);
-            snapshot
-        };
-        transfer.answered(Wanted::From(0), 1);
-        assert_eq!(transfer.take_read(40), Some(40));
-        assert!(!transfer.is_replaced_by(&newer(9)), "the snapshot is still readable");
-        transfer.abandon();
-        transfer.answered(Wanted::From(0), 5);
-        assert_eq!(transfer.take_read(40), None);
-        assert!(transfer.is_replaced_by(&newer(8)) && !transfer.is_replaced_by(&newer(7)));
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! `labrys-store ctl`: a command-line client for operators, scripts and the nemesis.
+//! `labrys-store ctl`: a command-line client for operators, scripts and the nemesis. It has only what etcdctl cannot do.
 //!
-//! Each verb prints the store's reply as one JSON object on stdout; `watch` prints one per revision. If the store executes the command,
+//! Each verb prints the store's reply as one JSON object on stdout. If the store executes the command,
 //! the exit code is 0, even for a negative result such as a missing key. If the command fails, one line on stderr gives the reason, and
 //! the exit code says whether the operation may have taken effect: see [`crate::exit`].
 
@@ -18,10 +18,10 @@ use crate::api::NodeStatus;
 use crate::client::logic::Request;
 use crate::client::{
     AddressError, ClientError, ClientOptions, GatewayClient, StatusClient, StatusError, StoreClient, Success,
-    Watch, WatchEnd, WatchEvent, Written,
+    Written,
 };
 use crate::exit::Exit;
-use crate::machine::{Found, Operation, Query, RangeQuery, Record, Revision, RevisionChanges};
+use crate::machine::{Found, Operation, Query, Record, Revision};
 use crate::percolator::{self, KeyRange, Timestamp};
 use crate::security::{Security, SecurityError, SecurityFiles};
 use crate::server::failpoints::{FailpointCommand, PointStatus};
@@ -49,7 +49,7 @@ pub struct CtlArguments {
 /// The commands of `ctl`.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Read a key.
+    /// Read a key in a chosen read mode.
     Get {
         /// The key.
         key: String,
@@ -57,26 +57,14 @@ pub enum Verb {
         #[arg(long, value_name = "MODE", default_value = "read-index")]
         read_mode: ReadMode,
     },
-    /// Set a key.
+    /// Set a key in a session, which makes retries safe.
     Put {
         /// The key.
         key: String,
         /// The value.
         value: String,
     },
-    /// Print changes, one JSON object per revision.
-    Watch {
-        /// Key prefix to watch; all keys if omitted.
-        #[arg(default_value = "")]
-        prefix: String,
-        /// The first revision [default: the next].
-        #[arg(long, value_name = "REVISION")]
-        from: Option<u64>,
-        /// Exit after this many revisions [default: never].
-        #[arg(long, value_name = "NUMBER")]
-        count: Option<u64>,
-    },
-    /// Discard old revisions.
+    /// Discard all but the latest revisions.
     Compact {
         /// Number of revisions before the latest to keep readable.
         #[arg(long, value_name = "NUMBER", default_value_t = 0)]
@@ -192,8 +180,6 @@ pub enum CtlError {
     #[error(transparent)]
     Node(#[from] StatusError),
     #[error(transparent)]
-    Watch(#[from] WatchEnd),
-    #[error(transparent)]
     Transaction(#[from] percolator::Error),
     #[error("cannot print the reply: {0}")]
     Output(#[from] std::io::Error),
@@ -207,7 +193,7 @@ impl From<&CtlError> for Exit {
             CtlError::Client(ClientError { definite: false, .. }) => Exit::MayHaveHappened,
             CtlError::Transaction(error) if error.is_definite() => Exit::DidNotHappen,
             CtlError::Transaction(_) => Exit::MayHaveHappened,
-            CtlError::Node(_) | CtlError::Watch(_) | CtlError::Output(_) => Exit::Other,
+            CtlError::Node(_) | CtlError::Output(_) => Exit::Other,
         }
     }
 }
@@ -237,11 +223,6 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
         }
         Verb::Put { key, value } => {
             written(&connect(ClientOptions::default())?.write(Operation::put(key, value), timeout).await?)
-        }
-        Verb::Watch { prefix, from, count } => {
-            let range = with_prefix(&prefix);
-            let watch = Watch::with_security(&endpoints, 0, range, from.map(Revision), &security)?;
-            return print_changes(watch, timeout, count).await;
         }
         Verb::Compact { keep } => {
             let mut client = connect(ClientOptions::default())?;
@@ -311,43 +292,6 @@ async fn transact(mut client: GatewayClient, verb: TxnVerb, timeout: Duration) -
         }
     }
     Ok(json!({ "snapshot": snapshot, "values": values }))
-}
-
-/// Prints each revision's changes as they arrive, up to `count` revisions.
-async fn print_changes(mut watch: Watch, timeout: Duration, count: Option<u64>) -> Result<(), CtlError> {
-    let mut printed = 0;
-    while count != Some(printed) {
-        match watch.next(timeout).await {
-            Ok(WatchEvent::Changes(changes)) => {
-                writeln!(std::io::stdout(), "{}", changes_of(&changes))?;
-                printed += 1;
-            }
-            Ok(WatchEvent::Through(_)) => {}
-            // A timeout ends the watch only if no node is reachable.
-            Err(WatchEnd::Timeout { .. }) if watch.is_connected() => {}
-            Err(end) => return Err(end.into()),
-        }
-    }
-    Ok(())
-}
-
-fn changes_of(changes: &RevisionChanges) -> Value {
-    let change = |change: &crate::machine::Change| {
-        let key = String::from_utf8_lossy(&change.key);
-        json!({ "key": key, "value": value(change.record.as_ref()) })
-    };
-    let all: Vec<Value> = changes.changes.iter().map(change).collect();
-    json!({ "revision": changes.revision, "changes": all })
-}
-
-/// Returns the range of keys with this prefix.
-fn with_prefix(prefix: &str) -> RangeQuery {
-    let mut end = prefix.as_bytes().to_vec();
-    if let Some(last) = end.last_mut() {
-        *last += 1; // UTF-8 never contains 0xff.
-    }
-    let end = (!end.is_empty()).then(|| Bytes::from(end));
-    RangeQuery { start: Bytes::copy_from_slice(prefix.as_bytes()), end, limit: 0 }
 }
 
 /// Returns the record's value as JSON, or null for a missing key.

@@ -55,6 +55,7 @@ impl From<&StorageError> for Exit {
             {
                 Exit::Failpoint
             }
+            StorageError::Database(first) => Exit::from(&**first),
             StorageError::Full { .. } => Exit::DiskFull,
             StorageError::Failed { .. } | StorageError::Sync { .. } | StorageError::FailedBefore => {
                 Exit::DiskFailed
@@ -64,9 +65,7 @@ impl From<&StorageError> for Exit {
             StorageError::CorruptLog { .. }
             | StorageError::MissingSegment { .. }
             | StorageError::OtherVersion { .. }
-            | StorageError::DamagedSnapshot { .. }
-            | StorageError::IrreplaceableSnapshot { .. }
-            | StorageError::UnusableSnapshot { .. } => Exit::Corrupt,
+            | StorageError::Damaged { .. } => Exit::Corrupt,
         }
     }
 }

@@ -2,7 +2,7 @@
 //! anomaly when they are off. The code is also meant to be read as an example.
 //!
 //! - [`disk`]: the storage trait, with a real and a fault-injecting simulated implementation
-//! - [`wal`], [`snapshots`]: the write-ahead log and snapshot files, on top of that trait
+//! - [`wal`], [`database`], [`snapshots`]: the write-ahead log, the B+tree of the state, and its checkpoints, on top of that trait
 //! - [`machine`]: the replicated state machine: keys, transactions, leases, client sessions and digests
 //! - [`server`]: [`server::Replica`], which joins the Raft core and the state machine without I/O, and the threads,
 //!   peer links and gRPC services around it
@@ -20,6 +20,7 @@
 pub mod api;
 pub mod client;
 pub mod ctl;
+pub mod database;
 pub mod disk;
 pub mod exit;
 pub mod gateway;

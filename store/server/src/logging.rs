@@ -18,9 +18,7 @@
 //! | `invariant_broken` | `node`, `what`, `fatal` | a Raft invariant was violated; fatal unless a defect is enabled |
 //! | `log_repaired` | `file`, `offset` | a torn write at the end of the log was truncated |
 //! | `snapshot_taken`, `snapshot_installed` | `node`, `index`, `bytes`; `ms` if it was taken | the node took a snapshot, or installed a received one |
-//! | `snapshot_passed_over` | | a damaged snapshot was skipped during recovery |
 //! | `snapshot_refused` | `node`, `index` | a received snapshot failed verification and is requested again |
-//! | `snapshot_damaged` | `node`, `follower`, `index` | this node cannot read its own snapshot back to send it; it takes another |
 //! | `fatal` | `node`, `error`, `exit_code` | the process exits because of an error |
 //! | `stopping`, `stopped` | `node` | SIGTERM or SIGINT arrived; shutdown is complete |
 //!

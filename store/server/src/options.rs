@@ -44,7 +44,7 @@ pub struct Arguments {
 pub enum Command {
     /// List the deliberate bugs that --defect can enable.
     Defects,
-    /// Read, write, watch and administer a cluster.
+    /// Administer a cluster, and do what etcdctl cannot.
     Ctl(Box<CtlArguments>),
     /// Serve transactions across several clusters, each of which holds a range of keys.
     Gateway(Box<GatewayFlags>),
@@ -130,9 +130,9 @@ pub struct Flags {
     #[arg(long, value_name = "PERCENT", default_value_t = 10)]
     pub max_clock_drift_percent: u64,
     /// Size at which a new log segment is started.
-    #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024 * 1024)]
+    #[arg(long, value_name = "BYTES", default_value_t = 16 * 1024 * 1024)]
     pub segment_bytes: u64,
-    /// Take a snapshot after this many entries, or after 64 MiB of entries.
+    /// Take a snapshot after this many entries, or after 16 MiB of changes.
     #[arg(long, value_name = "NUMBER", default_value_t = 1_000_000)]
     pub snapshot_entries: u64,
     /// Entries to retain in the log after a snapshot, for slightly lagging followers.
@@ -141,6 +141,9 @@ pub struct Flags {
     /// Idle time after which a client session expires. Must be the same on all nodes.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 3_600_000)]
     pub session_ttl_ms: u64,
+    /// As leader, refuse to add data once the keys and values have this size.
+    #[arg(long, value_name = "BYTES", default_value_t = 8 << 30)]
+    pub max_data_bytes: u64,
     /// Maximum pending requests; further ones are refused.
     #[arg(long, value_name = "NUMBER", default_value = "8192")]
     pub max_inflight_requests: NonZeroUsize,
@@ -241,6 +244,7 @@ pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOpti
     server.raft.seed = flags.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
     server.raft.defects = flags.defect.into_iter().collect();
     server.machine.sessions.ttl_ms = flags.session_ttl_ms;
+    server.max_data_bytes = flags.max_data_bytes;
     server.segment_bytes = flags.segment_bytes;
     server.snapshots.entries = flags.snapshot_entries.max(1);
     server.raft.max_pending = flags.max_inflight_requests.get();

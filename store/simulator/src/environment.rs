@@ -59,6 +59,8 @@ pub(crate) fn randomize_store(options: &mut ServerOptions, config: &TestConfig) 
     let sessions = &mut options.machine.sessions;
     sessions.ttl_ms = vary(sessions.ttl_ms, (shortest_ms, shortest_ms.saturating_mul(2)));
     sessions.first_write_ms = sessions.first_write_ms.min(sessions.ttl_ms.max(shortest_ms));
+    // So small that entries sometimes wait for a checkpoint.
+    options.snapshots.bytes = vary(options.snapshots.bytes, (20_000, 400_000));
 }
 
 /// Configures the store to take frequent snapshots and to discard all log entries that they cover. Applied after [`randomize_store`], with

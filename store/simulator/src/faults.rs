@@ -364,7 +364,7 @@ impl World {
             let at = |chunk: usize| chunk * CHUNK_BYTES..(chunk + 1) * CHUNK_BYTES;
             match fault {
                 DiskFault::Truncate => bytes.truncate(one * CHUNK_BYTES),
-                // Files are append-only, so a chunk's previous content is zeros.
+                // A chunk's first content is zeros.
                 DiskFault::StaleChunk => bytes[at(one)].fill(0),
                 _ => {
                     let (first, second) = (bytes[at(one)].to_vec(), bytes[at(other)].to_vec());

@@ -7,12 +7,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_nemesis::DiskFault;
 use labrys_store::client::logic::RequestId;
+use labrys_store::database::catch_failure;
 use labrys_store::disk::{FailureKind, SimulatedDisk, StorageError};
 use labrys_store::raft::{LogIndex, Membership, NodeId, PersistBatch, Sequence, Token};
 use labrys_store::server::snapshot_thread::work;
 use labrys_store::server::{
-    ClientRequest, Replica, ReplicaInput, ReplicaOutput, Restored, ServerOptions, SnapshotEvent, SnapshotJob,
-    restore,
+    Applier, ApplyJob, ClientRequest, Replica, ReplicaInput, ReplicaOutput, Restored, ServerOptions,
+    SnapshotEvent, SnapshotJob, restore,
 };
 use labrys_store::snapshots::SnapshotStore;
 use labrys_store::wal::Wal;
@@ -35,6 +36,8 @@ pub struct SimulatedNode {
     /// IDs of the faults that keep the node down.
     pub down_by: BTreeSet<u64>,
     pub slow_sync_ns: u64,
+    /// Whether the jobs of the applier wait for the next step.
+    applier_lags: bool,
     pub failing: BTreeMap<u64, DiskFault>,
 }
 
@@ -47,9 +50,12 @@ pub struct Requester {
     pub request: RequestId,
 }
 
-/// The state of the server's node loop, disk thread and snapshot thread.
+/// The state of the server's threads.
 pub struct Process {
     pub replica: Replica,
+    pub applier: Applier,
+    /// Jobs for an applier that lags.
+    pub unapplied: Vec<ApplyJob>,
     wal: Wal,
     snapshots: SnapshotStore,
     pub inbox: Vec<ReplicaInput>,
@@ -88,7 +94,7 @@ impl ExitCause {
 }
 
 impl SimulatedNode {
-    pub fn new(options: ServerOptions, clock: NodeClock) -> SimulatedNode {
+    pub fn new(options: ServerOptions, clock: NodeClock, applier_lags: bool) -> SimulatedNode {
         SimulatedNode {
             name: format!("n{}", options.raft.id),
             disk: SimulatedDisk::new(),
@@ -99,6 +105,7 @@ impl SimulatedNode {
             paused_by: BTreeSet::new(),
             down_by: BTreeSet::new(),
             slow_sync_ns: 0,
+            applier_lags,
             failing: BTreeMap::new(),
         }
     }
@@ -134,10 +141,12 @@ impl SimulatedNode {
         self.options.raft.incarnation = self.incarnation;
         let (log, snapshots) = (Box::new(self.disk.clone()), Box::new(self.disk.clone()));
         let restored = catch_panic(|| restore(log, snapshots, &self.options))?;
-        let Restored { wal, replica, store, .. } =
+        let Restored { wal, replica, applier, store, .. } =
             restored.map_err(|error| ExitCause::disk_error("does not start", error))?;
         self.process = Some(Process {
             replica,
+            applier,
+            unapplied: Vec::new(),
             wal,
             snapshots: store,
             inbox: Vec::new(),
@@ -170,9 +179,18 @@ impl SimulatedNode {
         let Some(process) = &mut self.process else { return Ok(Vec::new()) };
         process.is_step_scheduled = false;
         let mut outputs = Vec::new();
-        let inputs = std::iter::once(ReplicaInput::Tick { now_ms }).chain(std::mem::take(&mut process.inbox));
-        let replica = &mut process.replica;
-        catch_panic(|| replica.handle(inputs, &mut outputs))?;
+        let Process { replica, applier, unapplied, inbox, .. } = process;
+        let mut inputs = vec![ReplicaInput::Tick { now_ms }];
+        inputs.append(inbox);
+        catch_panic(|| {
+            if !self.applier_lags {
+                return replica.handle_with(applier, inputs, &mut outputs);
+            }
+            for job in unapplied.drain(..) {
+                inputs.extend(applier.handle(job, now_ms, &mut outputs).map(ReplicaInput::Applied));
+            }
+            replica.handle(inputs, &mut outputs);
+        })?;
         Ok(outputs)
     }
 
@@ -185,8 +203,8 @@ impl SimulatedNode {
             let _ = process.wal.write(&group);
         }
         if let Some(job) = process.jobs.pop_front() {
-            self.disk.kill_process_after(choose(6));
-            let _ = catch_panic(|| work(&mut process.snapshots, self.options.raft.id, job, &|| true));
+            self.disk.kill_process_after(choose(8));
+            let _ = catch_panic(|| work(&mut process.snapshots, self.options.raft.id, job));
         }
         self.disk.start_process();
         process.waiting.into_values().collect()
@@ -233,7 +251,7 @@ impl Process {
     pub fn end_job(&mut self, id: NodeId) -> Result<Option<SnapshotEvent>, ExitCause> {
         let Some(job) = self.jobs.pop_front() else { return Ok(None) };
         let snapshots = &mut self.snapshots;
-        let done = catch_panic(|| work(snapshots, id, job, &|| true))?;
+        let done = catch_panic(|| work(snapshots, id, job))?;
         done.map_err(|error| ExitCause::disk_error("disk failure", error))
     }
 }
@@ -248,15 +266,16 @@ pub fn is_in_store() -> bool {
     IN_STORE.get()
 }
 
-/// Turns a panic in the store into an exit of its simulated process.
-fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, ExitCause> {
+/// Turns a panic or a failed read in the store into an exit of its simulated process.
+pub(crate) fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, ExitCause> {
     IN_STORE.set(true);
-    let result = catch_unwind(AssertUnwindSafe(body));
+    let result = catch_unwind(AssertUnwindSafe(|| catch_failure(body)));
     IN_STORE.set(false);
-    result.map_err(|panic| {
+    let read = result.map_err(|panic| {
         let message = panic.downcast_ref::<String>().cloned();
         let message = message.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         let detail = message.unwrap_or_else(|| "without a message".to_owned());
         ExitCause { status: "panic", may_be_disk: false, detail }
-    })
+    })?;
+    read.map_err(|error| ExitCause::disk_error("disk failure", error))
 }

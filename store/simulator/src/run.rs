@@ -294,7 +294,7 @@ impl World {
         for (position, node) in self.nodes.iter().enumerate() {
             let Some(process) = &node.process else { continue };
             self.oracles.ended(self.now_ns, position, &process.replica);
-            if let Some(digest) = process.replica.machine().digest(index) {
+            if let Some(digest) = process.applier.machine().digest(index) {
                 let digest = format!("{digest:016x}");
                 seen.push(Observation::Digest { node: node.name.clone(), applied: index.0, digest });
             }

@@ -3,6 +3,7 @@
 use labrys_catalog::reference_store::{PendingWatch, watch_ended};
 use labrys_store::machine::ChangeBatch;
 
+use crate::node::catch_panic;
 use crate::world::{Event, World};
 
 /// Polling interval.
@@ -47,13 +48,19 @@ impl World {
         };
         let Watch { watching, incarnation, .. } = &mut watch;
         if incarnation.replace(machine.incarnation) != Some(machine.incarnation) {
-            watching.from = process.replica.watch_from(Some(watching.from));
+            watching.from = process.applier.watch_from(Some(watching.from));
         }
-        match process.replica.machine().changes(watching.from, &watching.range, BATCH.0, BATCH.1) {
-            Err(first) => {
+        match catch_panic(|| {
+            process.applier.machine().changes(watching.from, &watching.range, BATCH.0, BATCH.1)
+        }) {
+            Err(cause) => {
+                self.exited(node, cause);
+                self.schedule_in(POLL_INTERVAL_NS, Event::PollWatch { client, watch });
+            }
+            Ok(Err(first)) => {
                 self.complete(client, watch_ended(format!("the revisions before {first} are compacted")))
             }
-            Ok(ChangeBatch { revisions, through }) => match watching.receive(revisions, through) {
+            Ok(Ok(ChangeBatch { revisions, through })) => match watching.receive(revisions, through) {
                 Some(outcome) => self.complete(client, outcome),
                 None => self.schedule_in(POLL_INTERVAL_NS, Event::PollWatch { client, watch }),
             },

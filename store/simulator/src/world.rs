@@ -124,10 +124,11 @@ impl World {
     ) -> World {
         let seed = config.seed.fork("simulation");
         let mut rng = seed.fork("world").rng();
+        let applier_lags = simulation.randomize_store && seed.fork("applier").rng().random_ratio(1, 4);
         let nodes: Vec<SimulatedNode> = (1..=config.nodes as u64)
             .map(|id| {
                 let clock = NodeClock::starting_at(rng.random_range(0..3_600_000 * MILLISECOND));
-                SimulatedNode::new(options(id), clock)
+                SimulatedNode::new(options(id), clock, applier_lags)
             })
             .collect();
         World {
@@ -257,7 +258,7 @@ impl World {
                 let machine = &self.nodes[node];
                 if let Some(process) = &machine.process {
                     self.oracles.started(self.now_ns, node, &process.replica);
-                    self.oracles.stepped(self.now_ns, node, &process.replica);
+                    self.oracles.stepped(self.now_ns, node, &process.replica, process.applier.machine());
                 }
                 self.trace.record_mark(self.now_ns, node, "starts");
                 self.schedule_tick(node);
@@ -305,7 +306,7 @@ impl World {
             Err(cause) => self.exited(node, cause),
             Ok(outputs) => {
                 if let Some(process) = &self.nodes[node].process {
-                    self.oracles.stepped(self.now_ns, node, &process.replica);
+                    self.oracles.stepped(self.now_ns, node, &process.replica, process.applier.machine());
                 }
                 self.execute(node, outputs);
             }
@@ -361,6 +362,7 @@ impl World {
                     self.schedule_write(node);
                 }
             }
+            ReplicaOutput::Apply(job) => process.unapplied.push(job),
             ReplicaOutput::CompactLog { up_to } => {
                 process.compact_up_to = process.compact_up_to.max(up_to);
             }
@@ -505,8 +507,15 @@ impl World {
             Ok(event) => {
                 let has_more_work = !process.jobs.is_empty();
                 if let Some(event) = event {
-                    if let SnapshotEvent::Taken(snapshot) | SnapshotEvent::Received(snapshot, _) = &event {
-                        self.oracles.durability.snapshot_durable(node, snapshot.index());
+                    let durability = &mut self.oracles.durability;
+                    match &event {
+                        SnapshotEvent::Taken(taken) => {
+                            durability.snapshot_durable(node, taken.snapshot.index())
+                        }
+                        SnapshotEvent::Received(snapshot, _) => {
+                            durability.snapshot_durable(node, snapshot.index())
+                        }
+                        SnapshotEvent::Other(_) => {}
                     }
                     self.enqueue(node, ReplicaInput::Snapshot(event));
                 }
@@ -596,7 +605,7 @@ impl World {
         }
     }
 
-    fn exited(&mut self, node: usize, cause: ExitCause) {
+    pub(crate) fn exited(&mut self, node: usize, cause: ExitCause) {
         let is_fault = cause.may_be_disk && self.nemesis.breaks_disk_of(node);
         let exit = Observation::Exit {
             is_restarted: false,

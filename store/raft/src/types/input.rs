@@ -40,9 +40,6 @@ pub enum Input {
     SnapshotDamaged { index: LogIndex },
     /// Completes [`crate::Effect::ReadSnapshotChunk`] with all requested bytes.
     SnapshotChunkRead { to: NodeId, index: LogIndex, offset: u64, data: Bytes },
-    /// The local snapshot `index` cannot be read back. Followers that are receiving it get the next stored snapshot
-    /// instead.
-    SnapshotUnreadable { index: LogIndex },
     /// Completes [`crate::Effect::WriteSnapshotChunk`]: snapshot `index` is written up to byte `end`, though not
     /// necessarily synced.
     SnapshotChunkWritten { index: LogIndex, end: u64 },

@@ -23,6 +23,9 @@ pub const MAX_TRANSACTION_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum size of a gRPC message: a request, a reply, or a batch of Raft messages (at most 1 MiB or one command).
 pub const MAX_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
 
+/// The longest name in DNS, and a port.
+const MAX_ADDRESS_BYTES: usize = 253 + 6;
+
 // The data of any valid request fits in one revision, and any revision fits in one reply.
 const _: () = assert!(
     MAX_REQUEST_BYTES + MAX_ITEMS * RECORD_BYTES <= MAX_TRANSACTION_BYTES
@@ -61,7 +64,7 @@ pub(crate) fn bounded_list<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 /// Validates a request. The error is the reply for the client.
 pub fn check(request: &ClientRequest) -> Result<(), Reply> {
     if let ClientRequest::Change(Change::AddLearner { address, .. }) = request
-        && Remote::new(address, &Security::default()).is_err()
+        && (address.len() > MAX_ADDRESS_BYTES || Remote::new(address, &Security::default()).is_err())
     {
         return Err(Reply::failed(AttemptError::Malformed, "the address must have the form host:port"));
     }

@@ -63,6 +63,7 @@ table! {
     MismatchedReply "foreign-reply" false "the reply does not match the request"
     NotSent "not-sent" true "the deadline passed before anything was sent"
     ReplyForgotten "reply-forgotten" false "the write was executed, but its result is no longer known"
+    NoSpace "no-space" true "the leader refuses before it appends anything"
 }
 
 impl fmt::Display for AttemptError {

@@ -1,8 +1,9 @@
 //! Storage errors, with advice for the operator.
 
 use std::io;
+use std::sync::Arc;
 
-use labrys_raft::{LogIndex, NodeId};
+use labrys_raft::NodeId;
 use thiserror::Error;
 
 /// The log or a snapshot cannot be used. The node acknowledges nothing after such an error.
@@ -43,21 +44,14 @@ pub enum StorageError {
     OtherNode { file: String, found: NodeId, expected: NodeId },
     #[error("{file} has format version {found}; this program reads version {supported}")]
     OtherVersion { file: String, found: u32, supported: u32 },
-    #[error("the snapshot {file} is damaged: {detail}; skipping it")]
-    DamagedSnapshot { file: String, detail: String },
-    /// The snapshot is corrupt, and its state cannot be rebuilt from an older snapshot and the log.
     #[error(
-        "the snapshot {file} is damaged: {detail}, and the log does not reach from an older one to entry {index}. Do not \
-         delete the file: the node would lose its votes and acknowledged entries. Restore the data directory from a backup, or remove \
-         this node from the cluster, empty its data directory, and add it as a new node"
+        "{file} is damaged: {detail}. Do not delete it: the node would lose acknowledged entries. Remove this node from the \
+         cluster, empty its data directory, and add it as a new node"
     )]
-    IrreplaceableSnapshot { file: String, detail: String, index: LogIndex },
-    /// The snapshot is intact, but this version cannot decode it.
-    #[error(
-        "the snapshot {file} is intact, but was written by another version of this program: {detail}. Start the version that wrote it, \
-         or remove this node from the cluster, empty its data directory, and add it as a new node"
-    )]
-    UnusableSnapshot { file: String, detail: String },
+    Damaged { file: String, detail: String },
+    /// The first failure of a database, which all threads that use it report.
+    #[error(transparent)]
+    Database(Arc<StorageError>),
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -75,9 +69,9 @@ impl StorageError {
         }
     }
 
-    /// Returns the error for a corrupt snapshot in `file`.
-    pub fn damaged(file: &str, detail: &str) -> StorageError {
-        StorageError::DamagedSnapshot { file: file.to_owned(), detail: detail.to_owned() }
+    /// Returns the error for corrupt state in `file`.
+    pub fn damaged(file: &str, detail: impl ToString) -> StorageError {
+        StorageError::Damaged { file: file.to_owned(), detail: detail.to_string() }
     }
 
     /// Wraps a sync error. Some file systems report a full disk only at this point.

@@ -1,7 +1,7 @@
-//! The storage interface: one flat directory of append-only files.
+//! The storage interface: one flat directory of files.
 //!
 //! The trait is small so that a simulated disk can implement exactly what POSIX guarantees (Pillai et al., *All File
-//! Systems Are Not Created Equal*, OSDI 2014). Appended data may be lost or torn until [`Disk::sync`] returns, and a
+//! Systems Are Not Created Equal*, OSDI 2014). Written data may be lost or torn until [`Disk::sync`] returns, and a
 //! create, rename or remove may be lost until [`Disk::sync_directory`] returns. Readable data is not necessarily
 //! durable, because the page cache outlives the process that wrote it.
 
@@ -15,7 +15,7 @@ pub use error::StorageError;
 pub use real::RealDisk;
 pub use simulated::{Corrupted, FailureKind, PowerLoss, SimulatedDisk};
 
-/// A directory of append-only files.
+/// A directory of files.
 pub trait Disk: Send {
     /// Returns the sorted names of all files.
     fn list(&self) -> io::Result<Vec<String>>;
@@ -23,11 +23,8 @@ pub trait Disk: Send {
     /// Reads a whole file, including data that is not durable yet.
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
 
-    /// Returns the length of a file in bytes.
-    fn length(&self, name: &str) -> io::Result<u64>;
-
-    /// Reads `length` bytes at `offset`; fails with `UnexpectedEof` if the file is too short.
-    fn read_range(&self, name: &str, offset: u64, length: u64) -> io::Result<Vec<u8>>;
+    /// Opens an existing file for access at any offset. Such a file is never appended to.
+    fn open_pages(&self, name: &str) -> io::Result<Box<dyn PageFile>>;
 
     /// Creates an empty file; fails with `AlreadyExists` if the name is taken.
     fn create(&mut self, name: &str) -> io::Result<()>;
@@ -50,4 +47,16 @@ pub trait Disk: Send {
 
     /// Makes creates, renames and removes durable (`fsync` on the directory).
     fn sync_directory(&mut self) -> io::Result<()>;
+}
+
+/// A file that is overwritten in place. After a power loss, each unsynced sector may have its old or its new content.
+pub trait PageFile: Send + Sync {
+    /// Fills `out`; fails with `UnexpectedEof` if the file is too short.
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
+
+    /// Writes `data`, and extends the file if necessary. On an error any part may have been written.
+    fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
+
+    /// Like [`Disk::sync`].
+    fn sync(&self) -> io::Result<()>;
 }

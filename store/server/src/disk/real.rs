@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Disk;
+use super::{Disk, PageFile};
 use crate::server::failpoints::{self, Failpoints, Point};
 
 /// A real directory. Once a file has been written, it is kept open.
@@ -78,6 +78,20 @@ fn is_log_segment(name: &str) -> bool {
     name.starts_with("wal-")
 }
 
+impl PageFile for File {
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.read_exact_at(out, offset)
+    }
+
+    fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.write_all_at(data, offset)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+}
+
 impl Disk for RealDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
@@ -96,14 +110,8 @@ impl Disk for RealDisk {
         fs::read(self.path(name))
     }
 
-    fn length(&self, name: &str) -> io::Result<u64> {
-        Ok(fs::metadata(self.path(name))?.len())
-    }
-
-    fn read_range(&self, name: &str, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-        File::open(self.path(name))?.read_exact_at(&mut bytes, offset)?;
-        Ok(bytes)
+    fn open_pages(&self, name: &str) -> io::Result<Box<dyn PageFile>> {
+        Ok(Box::new(OpenOptions::new().read(true).write(true).open(self.path(name))?))
     }
 
     fn create(&mut self, name: &str) -> io::Result<()> {
@@ -172,8 +180,10 @@ mod tests {
         disk.truncate("b", 7).unwrap();
         disk.append("b", b"!").unwrap();
         assert_eq!(disk.read("b").unwrap(), b"hello w!");
-        assert_eq!((disk.length("b").unwrap(), disk.read_range("b", 4, 3).unwrap()), (8, b"o w".to_vec()));
-        assert_eq!(disk.read_range("b", 6, 3).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        let (pages, mut part) = (disk.open_pages("b").unwrap(), [0; 3]);
+        pages.read_at(4, &mut part).unwrap();
+        assert_eq!(&part, b"o w");
+        assert_eq!(pages.read_at(6, &mut part).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
         assert_eq!(disk.list().unwrap(), ["b"]);
         assert_eq!(disk.create("b").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         disk.remove("b").unwrap();

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::api::limits::bounded_list;
+use crate::database::number_key;
 use crate::percolator::shard;
 
 labrys_raft::number! {
@@ -28,6 +29,9 @@ labrys_raft::number! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SessionId(pub u128);
+
+number_key!(u64: Revision, LeaseId);
+number_key!(u128: SessionId);
 
 impl fmt::Display for SessionId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -262,7 +266,42 @@ impl Stamped {
     }
 }
 
+impl Step {
+    fn may_add_data(&self) -> bool {
+        match self {
+            Step::Put { .. } | Step::CompareAndSet { .. } | Step::Append { .. } | Step::Increment { .. } => {
+                true
+            }
+            Step::Get { .. }
+            | Step::Range(_)
+            | Step::WholeRange(_)
+            | Step::Delete { .. }
+            | Step::DeleteRange(_) => false,
+        }
+    }
+}
+
 impl Operation {
+    /// Returns whether a full store must refuse it. Leases and sessions have limits of their own.
+    pub(crate) fn may_add_data(&self) -> bool {
+        match self {
+            Operation::Step(step) => step.may_add_data(),
+            Operation::Transaction(it) => it.then.iter().chain(&it.otherwise).any(Step::may_add_data),
+            Operation::Commit(commit) => commit.writes.iter().any(|(_, value)| value.is_some()),
+            Operation::Shard(shard::Command::Prewrite { writes, .. }) => {
+                writes.iter().any(|(_, value)| value.is_some())
+            }
+            Operation::AcquireLock { .. } => true,
+            Operation::Shard(_)
+            | Operation::Compact { .. }
+            | Operation::GrantLease { .. }
+            | Operation::GrantLeaseAs { .. }
+            | Operation::RenewLease { .. }
+            | Operation::RevokeLease { .. }
+            | Operation::ReleaseLock { .. } => false,
+        }
+    }
+
     /// Sets a key.
     pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Operation {
         Operation::Step(Step::Put { key: key.into(), value: value.into(), lease: None })

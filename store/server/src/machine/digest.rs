@@ -49,7 +49,7 @@ impl Digests {
                 add_encoded(&mut hasher, &(change.key, change.record));
             }
         }
-        let counts = [state.sessions.len(), state.leases.len(), state.locks.len()];
+        let counts = [state.sessions.len(), state.leases.len(), state.leases.attached_bytes];
         add_encoded(&mut hasher, &(state.time_ms, state.keys.compacted(), counts));
         if self.kept.len() == self.limit {
             self.kept.pop_front();

@@ -1,8 +1,8 @@
-//! The multi-version key space, in persistent (structurally shared) maps. Cloning is O(1), so a snapshot does not block writes
-//! (`docs/decisions/006-persistent-maps.md`).
+//! The multi-version key space.
 //!
-//! There are three maps: the current records; past versions, by key and revision; and the keys changed by each
+//! There are three tables: the current records; past versions, by key and revision; and the keys changed by each
 //! revision. A read of the latest revision needs only the first. A past version is valid until the key's next version.
+//! Large values are in a fourth, so that deleting or comparing a key does not read its value.
 //!
 //! # Compaction
 //!
@@ -14,7 +14,7 @@
 //!
 //! # Size bound
 //!
-//! [`Keys::bound_history`] advances the mark until the history fits a byte limit. The size is a function of the maps
+//! [`Keys::bound_history`] advances the mark until the history fits a byte limit. The size is a function of the tables
 //! alone, so it is equal on all replicas, including those restored from a snapshot.
 //!
 //! Complexity: O(log n) per get, change and range item, with n keys and versions.
@@ -24,16 +24,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::OrdMap;
+
 use serde::{Deserialize, Serialize};
 
-use super::{LeaseId, RangeQuery, RangeResult, Record, Revision, RevisionProblem};
+use super::{LeaseId, RECORD_BYTES, RangeQuery, RangeResult, Record, Revision, RevisionProblem};
+use crate::database::{Rows, Table, id, inconsistent};
 
 /// Maximum items in a range result.
 const MAX_RANGE_ITEMS: usize = 10_000;
 
 /// Estimated map overhead per key.
 const KEY_OVERHEAD_BYTES: u64 = 64;
+
+/// A page has room for about ten versions with such a value.
+const MAX_INLINE_BYTES: usize = 320;
 
 /// A value to write, with its lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,39 +69,58 @@ pub struct RevisionChanges {
     pub changes: Vec<Change>,
 }
 
-/// The revision counters. Part of the snapshot format.
+/// The counters. Part of the format on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Summary {
     revision: Revision,
     compacted: Revision,
     swept: Revision,
+    /// The number and the estimated size of the current keys.
+    count: usize,
+    current_bytes: u64,
+    /// Estimated size of the past versions and of the lists of changes.
+    history_bytes: u64,
 }
 
 impl Default for Summary {
     fn default() -> Summary {
-        Summary { revision: Revision(1), compacted: Revision(0), swept: Revision(1) }
+        Summary {
+            revision: Revision(1),
+            compacted: Revision(0),
+            swept: Revision(1),
+            count: 0,
+            current_bytes: 0,
+            history_bytes: 0,
+        }
     }
+}
+
+/// A record as it is stored.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Version {
+    /// A large value is left empty here: see [`Keys::load`].
+    pub(super) record: Record,
+    pub(super) value_bytes: usize,
 }
 
 /// The key space, with all retained versions of each key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
-    current: OrdMap<Bytes, Arc<Record>>,
-    past: OrdMap<(Bytes, Revision), Option<Arc<Record>>>,
-    changes: OrdMap<Revision, Arc<[Bytes]>>,
-    at: Summary,
-    /// Estimated size of `past` and `changes`.
-    history_bytes: u64,
+    current: Table<{ id::CURRENT }, Bytes, Version>,
+    past: Table<{ id::PAST }, (Bytes, Revision), Option<Version>>,
+    changes: Table<{ id::CHANGES }, Revision, Vec<Bytes>>,
+    values: Table<{ id::VALUES }, (Revision, Bytes), Bytes>,
+    pub(super) at: Summary,
 }
 
-/// Estimates the size of a past version.
-fn past_item_bytes(key: &Bytes, record: Option<&Arc<Record>>) -> u64 {
-    key.len() as u64 + record.map_or(0, |record| record.size_bytes() as u64) + KEY_OVERHEAD_BYTES
+/// Estimates the size of a version or a tombstone.
+fn version_bytes(key: &Bytes, version: Option<&Version>) -> u64 {
+    (key.len() + version.map_or(0, |version| version.value_bytes + RECORD_BYTES)) as u64 + KEY_OVERHEAD_BYTES
 }
 
-/// Estimates the size of a revision's key list, excluding the keys' bytes.
+/// Estimates the size of a revision's key list.
 fn changed_bytes(keys: &[Bytes]) -> u64 {
-    (keys.len() as u64 + 1) * KEY_OVERHEAD_BYTES
+    KEY_OVERHEAD_BYTES + keys.iter().map(|key| version_bytes(key, None)).sum::<u64>()
 }
 
 impl Keys {
@@ -112,11 +135,28 @@ impl Keys {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.current.len()
+        self.at.count
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Record>> {
+    pub(super) fn current_bytes(&self) -> u64 {
+        self.at.current_bytes
+    }
+
+    pub(super) fn version(&self, key: &Bytes) -> Option<Version> {
         self.current.get(key)
+    }
+
+    pub(super) fn get(&self, key: &Bytes) -> Option<Arc<Record>> {
+        Some(self.load(key, self.version(key)?))
+    }
+
+    /// Returns the record of a version, with its value.
+    pub(super) fn load(&self, key: &Bytes, Version { mut record, value_bytes }: Version) -> Arc<Record> {
+        if record.value.len() < value_bytes {
+            let value = self.values.get(&(record.modified, key.clone()));
+            record.value = value.unwrap_or_else(|| inconsistent("its value is missing"));
+        }
+        Arc::new(record)
     }
 
     /// Resolves `requested` to a readable revision; `None` means the latest.
@@ -134,23 +174,26 @@ impl Keys {
     }
 
     /// Returns the record of `key` at a readable revision.
-    pub(super) fn get_at(&self, key: &Bytes, revision: Revision) -> Option<&Arc<Record>> {
-        match self.current.get(key) {
-            Some(record) if record.modified <= revision => Some(record),
-            _ => self.last_past(key, revision).and_then(|(_, record)| record.as_ref()),
+    pub(super) fn get_at(&self, key: &Bytes, revision: Revision) -> Option<Arc<Record>> {
+        Some(self.load(key, self.version_at(key, self.version(key), revision)?))
+    }
+
+    fn version_at(&self, key: &Bytes, current: Option<Version>, revision: Revision) -> Option<Version> {
+        match current {
+            Some(version) if version.record.modified <= revision => Some(version),
+            _ => self.last_past(key, revision)?.1,
         }
     }
 
     /// Returns the newest past version or tombstone of `key` up to `revision`.
-    fn last_past(&self, key: &Bytes, revision: Revision) -> Option<(Revision, &Option<Arc<Record>>)> {
-        let ((found, at), record) = self.past.get_prev(&(key.clone(), revision))?;
-        (found == key).then_some((*at, record))
+    fn last_past(&self, key: &Bytes, revision: Revision) -> Option<(Revision, Option<Version>)> {
+        self.past.last_up_to(&(key.clone(), revision))
     }
 
     /// Returns the revision that last set or deleted `key`; 0 if there is none or its tombstone was swept.
     pub(super) fn last_change(&self, key: &Bytes) -> Revision {
         match self.current.get(key) {
-            Some(record) => record.modified,
+            Some(version) => version.record.modified,
             None => self.last_past(key, Revision(u64::MAX)).map_or(Revision(0), |(at, _)| at),
         }
     }
@@ -159,72 +202,87 @@ impl Keys {
     /// `max_bytes`.
     pub(super) fn range(&self, query: &RangeQuery, revision: Revision, max_bytes: usize) -> RangeResult {
         let mut collected = RangeCollector::new(query, max_bytes);
-        if revision == self.at.revision {
-            for (key, record) in self.current_range(query) {
-                if !collected.add(key, record) {
-                    break;
-                }
-            }
-            return collected.result;
-        }
-        let mut next = self.next_key(&query.start);
-        while let Some(key) = next.filter(|key| query.contains(key)) {
-            if let Some(record) = self.get_at(&key, revision)
-                && !collected.add(&key, record)
+        let mut current = self.current_range(query).peekable();
+        // A key that has been deleted since `revision` is only in the past.
+        let past_from = |start: Bytes| {
+            self.past
+                .range(&(start, Revision(0)), None)
+                .next()
+                .map(|((key, _), _)| key)
+                .filter(|key| query.contains(key))
+        };
+        let mut past = if revision == self.at.revision { None } else { past_from(query.start.clone()) };
+        while let Some(key) = current.peek().map(|(key, _)| key).into_iter().chain(&past).min().cloned() {
+            let latest = current.next_if(|(other, _)| *other == key).map(|(_, version)| version);
+            if let Some(version) = self.version_at(&key, latest, revision)
+                && !collected.add(self, &key, version)
             {
                 break;
             }
-            // The bytewise successor of `key`.
-            next = self.next_key(&Bytes::from([&key[..], &[0]].concat()));
+            if past.as_ref() == Some(&key) {
+                past = past_from([&key[..], &[0]].concat().into());
+            }
         }
         collected.result
     }
 
     /// Iterates in order over a range at the latest revision.
-    pub(super) fn current_range(&self, query: &RangeQuery) -> impl Iterator<Item = (&Bytes, &Arc<Record>)> {
-        let bounds = (!query.is_empty()).then(|| query.bounds());
-        bounds.into_iter().flat_map(|bounds| self.current.range::<_, Bytes>(bounds))
-    }
-
-    /// Returns the first key at or after `from` that has a current or past version.
-    fn next_key(&self, from: &Bytes) -> Option<Bytes> {
-        let current = self.current.get_next(from).map(|(key, _)| key);
-        let past = self.past.get_next(&(from.clone(), Revision(0))).map(|((key, _), _)| key);
-        current.into_iter().chain(past).min().cloned()
-    }
-
-    #[cfg(test)]
-    pub(super) fn history_bytes(&self) -> u64 {
-        self.history_bytes
+    pub(super) fn current_range(&self, query: &RangeQuery) -> impl Iterator<Item = (Bytes, Version)> {
+        self.current.range(&query.start, query.end.as_ref())
     }
 
     /// Applies `writes` as the next revision, at log time `now_ms`. Deleting a missing key is not a change, and without
-    /// changes there is no new revision.
-    pub(super) fn commit(&mut self, writes: Writes, now_ms: u64) {
+    /// changes there is no new revision. Calls `reattach` with each key, its old lease and its new one.
+    pub(super) fn commit(
+        &mut self,
+        writes: Writes,
+        now_ms: u64,
+        mut reattach: impl FnMut(&Bytes, Option<LeaseId>, Option<LeaseId>),
+    ) {
         let next = self.at.revision.next();
         let mut changed = Vec::with_capacity(writes.len());
         for (key, value) in writes {
-            let previous = self.current.get(&key).cloned();
+            let previous = self.version(&key);
+            reattach(
+                &key,
+                previous.as_ref().and_then(|it| it.record.lease),
+                value.as_ref().and_then(|it| it.lease),
+            );
             match value {
-                Some(value) => {
-                    let record = next_record(previous.as_deref(), value, next, now_ms);
-                    self.restore_current(key.clone(), Arc::new(record));
-                }
+                Some(value) => self.add_current(&key, next_version(previous.as_ref(), value, next, now_ms)),
                 None if previous.is_none() => continue,
                 None => {
                     self.current.remove(&key);
-                    self.restore_past(key.clone(), next, None);
+                    self.add_past(&key, next, None);
                 }
             }
             if let Some(previous) = previous {
-                self.restore_past(key.clone(), previous.modified, Some(previous));
+                self.at.count -= 1;
+                self.at.current_bytes -= version_bytes(&key, Some(&previous));
+                self.add_past(&key, previous.record.modified, Some(previous));
             }
             changed.push(key);
         }
         if !changed.is_empty() {
             self.at.revision = next;
-            self.restore_changed(next, changed.into());
+            self.at.history_bytes += changed_bytes(&changed);
+            self.changes.insert(&next, &changed);
         }
+    }
+
+    fn add_current(&mut self, key: &Bytes, mut version: Version) {
+        if version.value_bytes > MAX_INLINE_BYTES {
+            self.values
+                .insert(&(version.record.modified, key.clone()), &std::mem::take(&mut version.record.value));
+        }
+        self.at.count += 1;
+        self.at.current_bytes += version_bytes(key, Some(&version));
+        self.current.insert(key, &version);
+    }
+
+    fn add_past(&mut self, key: &Bytes, revision: Revision, version: Option<Version>) {
+        self.at.history_bytes += version_bytes(key, version.as_ref());
+        self.past.insert(&(key.clone(), revision), &version);
     }
 
     /// Returns the changes that `revision` made to `keys`. Every key in `keys` must be one that `revision` changed.
@@ -241,16 +299,17 @@ impl Keys {
     pub(super) fn changed_from(
         &self,
         from: Revision,
-    ) -> impl DoubleEndedIterator<Item = (Revision, &Arc<[Bytes]>)> {
-        self.changes.range(from..).map(|(revision, keys)| (*revision, keys))
+    ) -> impl DoubleEndedIterator<Item = (Revision, Vec<Bytes>)> {
+        let revisions = (from.max(self.at.swept.next()).0..=self.at.revision.0).map(Revision);
+        revisions.map(|revision| (revision, self.changed_by(revision)))
+    }
+
+    fn changed_by(&self, revision: Revision) -> Vec<Bytes> {
+        self.changes.get(&revision).unwrap_or_else(|| inconsistent(format!("revision {revision} is missing")))
     }
 
     fn change(&self, key: &Bytes, revision: Revision) -> Change {
-        let record = match self.current.get(key) {
-            Some(record) if record.modified == revision => Some(Arc::clone(record)),
-            _ => self.past.get(&(key.clone(), revision)).cloned().flatten(),
-        };
-        Change { key: key.clone(), record, previous: None }
+        Change { key: key.clone(), record: self.get_at(key, revision), previous: None }
     }
 
     /// Advances the compaction mark to `revision`, which must not be in the future. Never moves it back.
@@ -268,90 +327,88 @@ impl Keys {
 
     /// Sweeps the next revision and returns its number of changes.
     fn sweep_revision(&mut self) -> usize {
-        self.at.swept = self.at.swept.next();
-        let Some(keys) = self.changes.remove(&self.at.swept) else { return 0 };
-        self.history_bytes -= changed_bytes(&keys);
-        for key in keys.iter() {
-            if let Some((at, _)) = self.last_past(key, Revision(self.at.swept.0 - 1)) {
-                self.drop_past(&(key.clone(), at));
-            }
-            let own = (key.clone(), self.at.swept);
-            if self.past.get(&own).is_some_and(Option::is_none) {
-                self.drop_past(&own);
+        let (before, revision) = (self.at.swept, self.at.swept.next());
+        let keys = self.changed_by(revision);
+        self.changes.remove(&revision);
+        self.at.swept = revision;
+        self.at.history_bytes -= changed_bytes(&keys);
+        for key in &keys {
+            // Without an earlier version, this revision has created the key.
+            let Some((at, replaced)) = self.last_past(key, before) else { continue };
+            self.drop_past(key, at, replaced.as_ref());
+            if let Some(None) = self.past.get(&(key.clone(), revision)) {
+                self.drop_past(key, revision, None);
             }
         }
         keys.len()
     }
 
-    fn drop_past(&mut self, version: &(Bytes, Revision)) {
-        if let Some(record) = self.past.remove(version) {
-            self.history_bytes -= past_item_bytes(&version.0, record.as_ref());
+    fn drop_past(&mut self, key: &Bytes, revision: Revision, version: Option<&Version>) {
+        self.past.remove(&(key.clone(), revision));
+        self.at.history_bytes -= version_bytes(key, version);
+        if version.is_some_and(|version| version.record.value.len() < version.value_bytes) {
+            self.values.remove(&(revision, key.clone()));
         }
     }
 
     /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`, or only one revision. Sweeping a revision frees at least
     /// [`KEY_OVERHEAD_BYTES`], so the work is proportional to the data added since the last call.
     pub(super) fn bound_history(&mut self, max_bytes: u64) {
-        while self.history_bytes > max_bytes && self.at.swept.next() < self.at.revision {
+        while self.at.history_bytes > max_bytes && self.at.swept.next() < self.at.revision {
             self.sweep_revision();
             self.compact(self.at.swept.next());
         }
     }
 
-    pub(super) fn summary(&self) -> Summary {
-        self.at
-    }
-
-    pub(super) fn iter_current(&self) -> impl Iterator<Item = (&Bytes, &Arc<Record>)> {
-        self.current.iter()
-    }
-
-    pub(super) fn iter_past(&self) -> impl Iterator<Item = (&(Bytes, Revision), &Option<Arc<Record>>)> {
-        self.past.iter()
-    }
-
-    pub(super) fn restore_summary(&mut self, summary: Summary) {
-        self.at = summary;
-    }
-
-    pub(super) fn restore_current(&mut self, key: Bytes, record: Arc<Record>) {
-        self.current.insert(key, record);
-    }
-
-    /// Inserts a past version or tombstone, which must be new.
-    pub(super) fn restore_past(&mut self, key: Bytes, revision: Revision, record: Option<Arc<Record>>) {
-        self.history_bytes += past_item_bytes(&key, record.as_ref());
-        self.past.insert((key, revision), record);
-    }
-
-    /// Inserts the key list of a revision, which must be new.
-    pub(super) fn restore_changed(&mut self, revision: Revision, keys: Arc<[Bytes]>) {
-        self.history_bytes += changed_bytes(&keys);
-        self.changes.insert(revision, keys);
-    }
-
-    /// Returns the number of retained past versions and tombstones.
-    #[cfg(test)]
-    pub(super) fn past_len(&self) -> usize {
-        self.past.len()
+    pub(super) fn tables(&mut self) -> [(u8, &mut Rows); 4] {
+        [self.current.untyped(), self.past.untyped(), self.changes.untyped(), self.values.untyped()]
     }
 }
 
-/// Returns the record that results from writing `value` over `previous`.
-pub(super) fn next_record(
-    previous: Option<&Record>,
+#[cfg(test)]
+impl Keys {
+    /// Returns the number of retained past versions and tombstones.
+    pub(super) fn past_len(&self) -> usize {
+        self.past.iter().count()
+    }
+
+    pub(super) fn history_bytes(&self) -> u64 {
+        self.at.history_bytes
+    }
+
+    /// Asserts that the counters match the tables, and that no value is left over.
+    pub(super) fn recount(&self) {
+        let current: u64 = self.current.iter().map(|(key, it)| version_bytes(&key, Some(&it))).sum();
+        let past: u64 = self.past.iter().map(|((key, _), it)| version_bytes(&key, it.as_ref())).sum();
+        let changes: u64 = self.changes.iter().map(|(_, keys)| changed_bytes(&keys)).sum();
+        assert_eq!(
+            (self.at.count, self.at.current_bytes, self.at.history_bytes),
+            (self.current.iter().count(), current, past + changes)
+        );
+        let versions = self.current.iter().map(|(_, it)| it).chain(self.past.iter().filter_map(|(_, it)| it));
+        assert_eq!(
+            self.values.iter().count(),
+            versions.filter(|it| it.value_bytes > MAX_INLINE_BYTES).count()
+        );
+    }
+}
+
+/// Returns the version that results from writing `value` over `previous`.
+pub(super) fn next_version(
+    previous: Option<&Version>,
     value: NewValue,
     revision: Revision,
     now_ms: u64,
-) -> Record {
-    Record {
+) -> Version {
+    let record = Record {
         value: value.value,
-        created: previous.map_or(revision, |previous| previous.created),
+        created: previous.map_or(revision, |previous| previous.record.created),
         modified: revision,
-        version: previous.map_or(1, |previous| previous.version + 1),
+        version: previous.map_or(1, |previous| previous.record.version + 1),
         lease: value.lease,
         modified_ms: now_ms,
-    }
+    };
+    Version { value_bytes: record.value.len(), record }
 }
 
 /// Collects the items of a range up to its limits.
@@ -369,15 +426,15 @@ impl RangeCollector {
     }
 
     /// Adds an item and returns true, or sets `more` and returns false if the result is full.
-    pub(super) fn add(&mut self, key: &Bytes, record: &Arc<Record>) -> bool {
-        let bytes = key.len() + record.size_bytes();
+    pub(super) fn add(&mut self, keys: &Keys, key: &Bytes, version: Version) -> bool {
+        let bytes = key.len() + version.value_bytes + RECORD_BYTES;
         let fits = bytes <= self.remaining_bytes || self.result.items.is_empty();
         if self.result.items.len() >= self.max_items || !fits {
             self.result.more = true;
             return false;
         }
         self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes);
-        self.result.items.push((key.clone(), Arc::clone(record)));
+        self.result.items.push((key.clone(), keys.load(key, version)));
         true
     }
 }

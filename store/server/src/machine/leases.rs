@@ -4,74 +4,93 @@
 //! runs faster than real time (`server/log_clock.rs`), so a client may rely on a granted or renewed lease for its time to
 //! live, counted on its own clock from when it *sent* the request.
 
-use imbl::{OrdMap, OrdSet};
-
 use bytes::Bytes;
+use imbl::OrdSet;
+use serde::{Deserialize, Serialize};
 
-use super::LeaseId;
+use super::{LeaseId, RECORD_BYTES};
+use crate::database::{Rows, Table, id};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub(crate) ttl_ms: u64,
     pub(crate) expires_ms: u64,
-    pub(crate) keys: OrdSet<Bytes>,
-    pub(super) locks: OrdSet<Bytes>,
+    /// Estimated size of the names of its keys and locks, which is the work of ending it.
+    pub(super) attached_bytes: usize,
 }
 
-/// All leases. Operations are O(log leases).
+/// What a lease can hold.
+#[derive(Clone, Copy)]
+pub(super) enum Attached {
+    Key,
+    Lock,
+}
+
+impl Attached {
+    /// Returns the key of its row.
+    fn row(self, lease: LeaseId, name: &[u8]) -> (LeaseId, Bytes) {
+        (lease, [&[self as u8], name].concat().into())
+    }
+}
+
+/// All leases. Operations are O(log n).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Leases {
-    by_id: OrdMap<LeaseId, Lease>,
+    by_id: Table<{ id::LEASES }, LeaseId, Lease>,
+    attached: Table<{ id::ATTACHED }, (LeaseId, Bytes), ()>,
     by_expiry: OrdSet<(u64, LeaseId)>,
+    /// The sum over all leases.
+    pub(super) attached_bytes: usize,
     /// The id of the last granted lease.
     pub(super) last: LeaseId,
 }
 
 impl Leases {
     pub(super) fn len(&self) -> usize {
-        self.by_id.len()
+        self.by_expiry.len()
     }
 
-    pub(super) fn get(&self, lease: LeaseId) -> Option<&Lease> {
+    pub(super) fn get(&self, lease: LeaseId) -> Option<Lease> {
         self.by_id.get(&lease)
     }
 
-    pub(super) fn get_mut(&mut self, lease: LeaseId) -> Option<&mut Lease> {
-        self.by_id.get_mut(&lease)
+    pub(super) fn ids(&self) -> Vec<LeaseId> {
+        self.by_id.iter().map(|(id, _)| id).collect()
     }
 
     pub(super) fn grant(&mut self, ttl_ms: u64, now_ms: u64) -> LeaseId {
         self.last = self.last.next();
         // A client may have chosen it.
-        while self.by_id.contains_key(&self.last) {
+        while self.get(self.last).is_some() {
             self.last = self.last.next();
         }
-        self.restore(self.last, ttl_ms, now_ms.saturating_add(ttl_ms));
+        self.grant_as(self.last, ttl_ms, now_ms);
         self.last
     }
 
-    /// Inserts a lease without keys or locks.
-    pub(super) fn restore(&mut self, id: LeaseId, ttl_ms: u64, expires_ms: u64) {
-        self.by_id.insert(id, Lease { ttl_ms, expires_ms, keys: OrdSet::new(), locks: OrdSet::new() });
-        self.by_expiry.insert((expires_ms, id));
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&LeaseId, &Lease)> {
-        self.by_id.iter()
+    pub(super) fn grant_as(&mut self, id: LeaseId, ttl_ms: u64, now_ms: u64) {
+        self.insert(id, Lease { ttl_ms, expires_ms: now_ms.saturating_add(ttl_ms), attached_bytes: 0 });
     }
 
     /// Restarts a lease's time to live. Returns the time to live in milliseconds, or `None` for an unknown lease.
     pub(super) fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
-        let lease = self.by_id.get_mut(&id)?;
-        self.by_expiry.remove(&(lease.expires_ms, id));
-        lease.expires_ms = now_ms.saturating_add(lease.ttl_ms);
-        self.by_expiry.insert((lease.expires_ms, id));
+        let lease = self.remove(id)?;
+        self.insert(id, Lease { expires_ms: now_ms.saturating_add(lease.ttl_ms), ..lease });
         Some(lease.ttl_ms)
     }
 
+    fn insert(&mut self, id: LeaseId, lease: Lease) {
+        self.by_id.insert(&id, &lease);
+        self.by_expiry.insert((lease.expires_ms, id));
+        self.attached_bytes += lease.attached_bytes;
+    }
+
+    /// Leaves the lease's keys and locks to the caller.
     pub(super) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
-        let lease = self.by_id.remove(&id)?;
+        let lease = self.get(id)?;
+        self.by_id.remove(&id);
         self.by_expiry.remove(&(lease.expires_ms, id));
+        self.attached_bytes -= lease.attached_bytes;
         Some(lease)
     }
 
@@ -85,16 +104,50 @@ impl Leases {
         self.first_to_expire().filter(|(expires_ms, _)| *expires_ms <= now_ms).map(|(_, id)| id)
     }
 
-    /// Moves `key` from one lease to another.
-    pub(super) fn reattach(&mut self, key: &Bytes, from: Option<LeaseId>, to: Option<LeaseId>) {
+    /// Returns the names of a lease's keys or locks, in order.
+    pub(super) fn names(&self, kind: Attached, id: LeaseId) -> Vec<Bytes> {
+        let end = (id, vec![kind as u8 + 1].into());
+        self.attached.range(&kind.row(id, &[]), Some(&end)).map(|((_, name), ())| name.slice(1..)).collect()
+    }
+
+    /// Moves a key or a lock from one lease to another.
+    pub(super) fn reattach(
+        &mut self,
+        kind: Attached,
+        name: &Bytes,
+        from: Option<LeaseId>,
+        to: Option<LeaseId>,
+    ) {
         if from == to {
             return;
         }
-        if let Some(lease) = from.and_then(|id| self.by_id.get_mut(&id)) {
-            lease.keys.remove(key);
+        let bytes = name.len() + RECORD_BYTES;
+        if let Some(id) = from {
+            self.attached.remove(&kind.row(id, name));
+            if let Some(lease) = self.remove(id) {
+                self.insert(
+                    id,
+                    Lease { attached_bytes: lease.attached_bytes.saturating_sub(bytes), ..lease },
+                );
+            }
         }
-        if let Some(lease) = to.and_then(|id| self.by_id.get_mut(&id)) {
-            lease.keys.insert(key.clone());
+        if let Some(id) = to
+            && let Some(lease) = self.remove(id)
+        {
+            self.attached.insert(&kind.row(id, name), &());
+            self.insert(id, Lease { attached_bytes: lease.attached_bytes + bytes, ..lease });
+        }
+    }
+
+    pub(super) fn tables(&mut self) -> [(u8, &mut Rows); 2] {
+        [self.by_id.untyped(), self.attached.untyped()]
+    }
+
+    /// Builds what is only in memory.
+    pub(super) fn build_indexes(&mut self) {
+        for (id, lease) in self.by_id.iter() {
+            self.by_expiry.insert((lease.expires_ms, id));
+            self.attached_bytes += lease.attached_bytes;
         }
     }
 }

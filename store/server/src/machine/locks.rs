@@ -8,28 +8,32 @@
 //! There is no wait queue. A client retries a busy lock, or watches a key that the holder deletes.
 
 use bytes::Bytes;
-use imbl::OrdMap;
 
+use super::leases::Attached;
 use super::state::State;
-use super::{Done, LeaseId, LockHolder, LockToken};
+use super::{Done, LeaseId, LockHolder, LockToken, StepProblem, StepResult};
+use crate::database::{Table, id};
 
 /// The locks that are held, by name.
-pub(super) type Locks = OrdMap<Bytes, LockHolder>;
+pub(super) type Locks = Table<{ id::LOCKS }, Bytes, LockHolder>;
 
 impl State {
     /// Acquires a lock for `lease`. A lease that already holds the lock keeps its token.
-    pub(super) fn acquire(&mut self, name: &Bytes, lease: LeaseId) -> Done {
-        let Some(holding) = self.leases.get_mut(lease) else { return Done::LeaseUnknown };
-        let token = match self.locks.get(name).copied() {
+    pub(super) fn acquire(&mut self, name: &Bytes, lease: LeaseId, max_lease_bytes: usize) -> Done {
+        let Some(holding) = self.leases.get(lease) else { return Done::LeaseUnknown };
+        let token = match self.locks.get(name) {
             Some(holder) if holder.lease == lease => holder.token,
             Some(holder) => return Done::LockBusy { holder },
+            None if holding.attached_bytes >= max_lease_bytes => {
+                return Done::Step(StepResult::Problem(StepProblem::LeaseFull));
+            }
             None => {
+                self.leases.reattach(Attached::Lock, name, None, Some(lease));
                 self.last_token = self.last_token.next();
-                self.locks.insert(name.clone(), LockHolder { lease, token: self.last_token });
+                self.locks.insert(name, &LockHolder { lease, token: self.last_token });
                 self.last_token
             }
         };
-        holding.locks.insert(name.clone());
         Done::LockAcquired { token }
     }
 
@@ -38,9 +42,7 @@ impl State {
         let Some(holder) = self.locks.get(name).filter(|holder| holder.token == token) else {
             return Done::LockNotHeld;
         };
-        if let Some(lease) = self.leases.get_mut(holder.lease) {
-            lease.locks.remove(name);
-        }
+        self.leases.reattach(Attached::Lock, name, Some(holder.lease), None);
         self.locks.remove(name);
         Done::LockReleased
     }

@@ -9,10 +9,9 @@
 //! - `state`: command execution; `keys`, `leases`, `locks` and [`sessions`] are the parts of the state
 //! - [`transaction`]: transactions and conflict detection
 //! - [`query`]: reads and change feeds
-//! - [`snapshot`]: the snapshot encoding
+//! - [`snapshot`]: checkpoints
 //!
-//! The state lives in memory, and is rebuilt from the newest snapshot and the log after a restart
-//! (`docs/decisions/005-state-in-memory.md`). Its maps are persistent (structurally shared), so [`Machine::snapshot`] is O(1).
+//! The state is in the tables of the [`database`](crate::database), which also says what happens if a read fails.
 //!
 //! Complexity: O(log n) per changed key, with n keys, versions and sessions.
 
@@ -68,6 +67,10 @@ pub struct MachineOptions {
     pub max_scanned_changes: usize,
     /// Maximum live leases.
     pub max_leases: usize,
+    /// A lease takes no more keys or locks once their names have this size, counting 64 bytes more for each.
+    pub max_lease_bytes: usize,
+    /// Maximum size of the values that a transaction compares or increments.
+    pub max_examined_bytes: usize,
 }
 
 impl Default for MachineOptions {
@@ -81,6 +84,8 @@ impl Default for MachineOptions {
             max_reply_bytes: 32 * 1024 * 1024,
             max_scanned_changes: 100_000,
             max_leases: 65_536,
+            max_lease_bytes: 8 * 1024 * 1024,
+            max_examined_bytes: 64 * 1024 * 1024,
         }
     }
 }
@@ -126,8 +131,8 @@ impl Machine {
     }
 
     /// Returns the latest value of `key`.
-    pub fn get(&self, key: &[u8]) -> Option<&Bytes> {
-        self.state.keys.get(key).map(|record| &record.value)
+    pub fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.state.keys.get(&Bytes::copy_from_slice(key)).map(|record| record.value.clone())
     }
 
     /// Returns the latest revision.
@@ -145,12 +150,23 @@ impl Machine {
         self.state.leases.first_to_expire()
     }
 
-    pub(crate) fn lease(&self, id: LeaseId) -> Option<&leases::Lease> {
+    pub(crate) fn lease(&self, id: LeaseId) -> Option<leases::Lease> {
         self.state.leases.get(id)
     }
 
     pub(crate) fn lease_ids(&self) -> Vec<LeaseId> {
-        self.state.leases.iter().map(|(id, _)| *id).collect()
+        self.state.leases.ids()
+    }
+
+    pub(crate) fn keys_of(&self, lease: LeaseId) -> Vec<Bytes> {
+        self.state.leases.names(leases::Attached::Key, lease)
+    }
+
+    /// Estimates the size of the keys, values and locks, without their history.
+    pub fn data_bytes(&self) -> u64 {
+        self.state.keys.current_bytes()
+            + self.state.leases.attached_bytes as u64
+            + self.state.shard.marks.data_bytes
     }
 
     /// Returns the index of the last applied entry.

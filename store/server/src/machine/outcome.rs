@@ -120,8 +120,10 @@ pub enum StepProblem {
     WritesTooLarge,
     /// The lease is unknown or has expired.
     LeaseUnknown,
-    /// The transaction's ranges cover its own writes too often.
+    /// The transaction's ranges cover its own writes too often, or it compares too many large values.
     TooMuchWork,
+    /// The lease has as many keys and locks as it may.
+    LeaseFull,
 }
 
 /// The reason why a revision cannot be read.

@@ -11,6 +11,9 @@ use super::outcome::{RECORD_BYTES, RangeResult, Record, RevisionProblem};
 use super::{Machine, RangeQuery, Revision};
 use crate::percolator::shard;
 
+/// See [`Machine::add_previous`].
+pub const MAX_PREVIOUS_BYTES: usize = 64 * 1024 * 1024;
+
 /// A read, at a given revision or the latest one.
 #[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +77,7 @@ impl Machine {
             Query::Revision => Found::Revision,
             Query::Shard(query) => Found::Shard(self.state.shard.read(query, self.setting.defects)),
             Query::Get { key, revision } => match readable(revision) {
-                Ok(revision) => Found::Value(keys.get_at(key, revision).cloned()),
+                Ok(revision) => Found::Value(keys.get_at(key, revision)),
                 Err(problem) => Found::Problem(problem),
             },
             Query::Range { range, revision } => match readable(revision) {
@@ -89,9 +92,9 @@ impl Machine {
     }
 
     /// Iterates over the keys that have changed from revision `from` on, unless that is compacted.
-    pub fn changed_keys(&self, from: Revision) -> Option<impl Iterator<Item = &Bytes>> {
+    pub fn changed_keys(&self, from: Revision) -> Option<impl Iterator<Item = Bytes>> {
         let keys = &self.state.keys;
-        let changed = keys.changed_from(from).flat_map(|(_, all)| all.iter());
+        let changed = keys.changed_from(from).flat_map(|(_, all)| all);
         (from >= keys.compacted()).then_some(changed)
     }
 
@@ -114,15 +117,9 @@ impl Machine {
             ChangeBatch { revisions: Vec::new(), through: Revision(from.0.saturating_sub(1).max(1)) };
         let mut bytes = 0;
         for (revision, all) in keys.changed_from(from).take(max_revisions) {
-            let mut changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
-            for change in &mut changed.changes {
-                if revision > keys.compacted() {
-                    change.previous = keys.get_at(&change.key, Revision(revision.0 - 1)).cloned();
-                }
-                let record_bytes = change.record.as_deref().map_or(RECORD_BYTES, Record::size_bytes);
-                bytes += change.key.len()
-                    + record_bytes
-                    + change.previous.as_deref().map_or(0, Record::size_bytes);
+            let changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
+            for change in &changed.changes {
+                bytes += change.key.len() + change.record.as_deref().map_or(RECORD_BYTES, Record::size_bytes);
             }
             if bytes > max_bytes && !batch.revisions.is_empty() {
                 break;
@@ -133,5 +130,24 @@ impl Machine {
             }
         }
         Ok(batch)
+    }
+
+    /// Adds the previous records to a batch, and ends it after the revision at which they exceed `max_bytes`. Those of one revision may
+    /// be as large as the store, so no more are added once their values exceed [`MAX_PREVIOUS_BYTES`].
+    pub fn add_previous(&self, batch: &mut ChangeBatch, max_bytes: usize) {
+        let (keys, mut bytes) = (&self.state.keys, 0);
+        for RevisionChanges { revision, changes } in &mut batch.revisions {
+            for change in changes {
+                if *revision > keys.compacted() && bytes <= MAX_PREVIOUS_BYTES {
+                    change.previous = keys.get_at(&change.key, Revision(revision.0 - 1));
+                    bytes += change.previous.as_ref().map_or(0, |record| record.value.len());
+                }
+            }
+            if bytes > max_bytes {
+                batch.through = *revision;
+                break;
+            }
+        }
+        batch.revisions.retain(|changed| changed.revision <= batch.through);
     }
 }

@@ -43,6 +43,7 @@ use labrys_raft::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, SessionId, WriteId};
+use crate::database::{Rows, Table, id};
 
 /// A reply of up to this size is never forgotten.
 const SMALL_REPLY_BYTES: usize = 128;
@@ -72,9 +73,10 @@ pub struct SessionLimits {
 /// The session table. Cloning is O(1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
-    by_id: OrdMap<SessionId, Session>,
+    by_id: Table<{ id::SESSIONS }, SessionId, Session>,
     /// Ordered from least to most recently used. The key is the log index of the session's last use, which is unique.
-    by_use: OrdMap<LogIndex, SessionId>,
+    /// The value has the log time of that use.
+    by_use: OrdMap<LogIndex, (SessionId, u64)>,
     /// The keys in `by_use` of the established sessions.
     established: OrdSet<LogIndex>,
     /// The sizes of the large replies, by the same keys, and their sum.
@@ -94,7 +96,7 @@ impl Sessions {
         match self.by_id.get(&write_id.session) {
             Some(session) => match write_id.sequence.cmp(&session.sequence) {
                 Ordering::Greater => None,
-                Ordering::Equal => Some(session.outcome.clone()),
+                Ordering::Equal => Some(session.outcome),
                 Ordering::Less => Some(Outcome::SequencePassed),
             },
             None if write_id.established => Some(Outcome::SessionExpired),
@@ -107,7 +109,7 @@ impl Sessions {
         let before = self.remove(write_id.session);
         let established = write_id.established || before.is_some_and(|session| session.established);
         let sequence = write_id.sequence;
-        self.restore(
+        self.insert(
             write_id.session,
             Session { sequence, outcome, used: index, used_ms: now_ms, established },
         );
@@ -116,29 +118,27 @@ impl Sessions {
     /// Forgets the oldest large replies, until the others have at most `max_bytes`.
     pub(super) fn bound_replies(&mut self, max_bytes: usize) {
         while self.large_bytes > max_bytes
-            && let Some(id) = self.large.get_min().map(|(used, _)| self.by_use[used])
+            && let Some(id) = self.large.get_min().map(|(used, _)| self.by_use[used].0)
             && let Some(session) = self.remove(id)
         {
-            self.restore(id, Session { outcome: Outcome::Forgotten, ..session });
+            self.insert(id, Session { outcome: Outcome::Forgotten, ..session });
         }
     }
 
     /// Marks a session as used at `index`.
     pub(super) fn touch(&mut self, id: SessionId, index: LogIndex, now_ms: u64) {
         if let Some(session) = self.remove(id) {
-            self.restore(id, Session { used: index, used_ms: now_ms, ..session });
+            self.insert(id, Session { used: index, used_ms: now_ms, ..session });
         }
     }
 
     /// Evicts the sessions that have expired at `now_ms`.
     pub(super) fn expire(&mut self, limits: &SessionLimits, now_ms: u64) {
         let longest_ttl_ms = limits.ttl_ms.max(limits.first_write_ms);
-        while let Some(id) = self.lru().filter(|id| self.is_unused_for(*id, longest_ttl_ms, now_ms)) {
+        while let Some(id) = if_unused_for(self.lru(), longest_ttl_ms, now_ms) {
             self.remove(id);
         }
-        while let Some(id) =
-            self.lru_established().filter(|id| self.is_unused_for(*id, limits.ttl_ms, now_ms))
-        {
+        while let Some(id) = if_unused_for(self.lru_established(), limits.ttl_ms, now_ms) {
             self.remove(id);
         }
     }
@@ -146,41 +146,56 @@ impl Sessions {
     /// Makes room for one more session, and returns whether that was possible.
     fn make_room(&mut self, limits: &SessionLimits, now_ms: u64) -> bool {
         while self.len() >= limits.count.max(1) {
-            let oldest = self.lru().filter(|id| self.is_unused_for(*id, limits.first_write_ms, now_ms));
-            let Some(id) = oldest.or_else(|| self.lru_established()) else { return false };
+            let oldest = if_unused_for(self.lru(), limits.first_write_ms, now_ms);
+            let Some(id) = oldest.or_else(|| self.lru_established().map(|(id, _)| id)) else { return false };
             self.remove(id);
         }
         true
     }
 
-    fn lru(&self) -> Option<SessionId> {
-        self.by_use.get_min().map(|(_, id)| *id)
+    fn lru(&self) -> Option<(SessionId, u64)> {
+        self.by_use.get_min().map(|(_, last_use)| *last_use)
     }
 
-    fn lru_established(&self) -> Option<SessionId> {
+    fn lru_established(&self) -> Option<(SessionId, u64)> {
         self.by_use.get(self.established.get_min()?).copied()
     }
 
-    fn is_unused_for(&self, id: SessionId, duration_ms: u64, now_ms: u64) -> bool {
-        self.by_id.get(&id).is_some_and(|session| session.used_ms.saturating_add(duration_ms) <= now_ms)
-    }
-
     fn remove(&mut self, id: SessionId) -> Option<Session> {
-        let session = self.by_id.remove(&id)?;
+        let session = self.by_id.get(&id)?;
+        self.by_id.remove(&id);
         self.by_use.remove(&session.used);
         self.established.remove(&session.used);
         self.large_bytes -= self.large.remove(&session.used).unwrap_or(0);
         Some(session)
     }
 
-    /// Iterates over the sessions, sorted by id.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&SessionId, &Session)> {
-        self.by_id.iter()
+    pub(super) fn table(&mut self) -> (u8, &mut Rows) {
+        self.by_id.untyped()
+    }
+
+    /// Builds what is only in memory.
+    pub(super) fn build_indexes(&mut self) {
+        for (id, session) in self.by_id.clone().iter() {
+            self.index(id, &session);
+        }
+    }
+
+    /// Only a defect does this.
+    pub(super) fn clear(&mut self) {
+        while let Some((id, _)) = self.lru() {
+            self.remove(id);
+        }
     }
 
     /// Inserts a session, which must be new.
-    pub(super) fn restore(&mut self, id: SessionId, session: Session) {
-        self.by_use.insert(session.used, id);
+    fn insert(&mut self, id: SessionId, session: Session) {
+        self.index(id, &session);
+        self.by_id.insert(&id, &session);
+    }
+
+    fn index(&mut self, id: SessionId, session: &Session) {
+        self.by_use.insert(session.used, (id, session.used_ms));
         if session.established {
             self.established.insert(session.used);
         }
@@ -189,10 +204,14 @@ impl Sessions {
             self.large.insert(session.used, bytes);
             self.large_bytes += bytes;
         }
-        self.by_id.insert(id, session);
     }
 
     pub(super) fn len(&self) -> usize {
-        self.by_id.len()
+        self.by_use.len()
     }
+}
+
+fn if_unused_for(last_use: Option<(SessionId, u64)>, duration_ms: u64, now_ms: u64) -> Option<SessionId> {
+    let (id, used_ms) = last_use?;
+    (used_ms.saturating_add(duration_ms) <= now_ms).then_some(id)
 }

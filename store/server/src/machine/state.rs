@@ -4,7 +4,7 @@
 use labrys_raft::{Defect, Defects, LogIndex};
 
 use super::keys::{Keys, Writes};
-use super::leases::Leases;
+use super::leases::{Attached, Leases};
 use super::locks::Locks;
 use super::outcome::{Done, RevisionProblem, StepProblem, StepResult, Written};
 use super::sessions::Sessions;
@@ -145,7 +145,7 @@ impl State {
             }
             Operation::GrantLeaseAs { lease, ttl_ms } => {
                 let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
-                self.leases.restore(lease, ttl_ms, now_ms.saturating_add(ttl_ms));
+                self.leases.grant_as(lease, ttl_ms, now_ms);
                 Done::LeaseGranted { lease }
             }
             Operation::RenewLease { lease } => {
@@ -163,7 +163,9 @@ impl State {
                 }
             }
             Operation::Shard(command) => Done::Shard(self.shard.apply(command, setting.defects)),
-            Operation::AcquireLock { name, lease } => self.acquire(&name, lease),
+            Operation::AcquireLock { name, lease } => {
+                self.acquire(&name, lease, setting.options.max_lease_bytes)
+            }
             Operation::ReleaseLock { name, token } => self.release(&name, token),
         }
     }
@@ -181,6 +183,9 @@ impl State {
     }
 
     fn transact(&mut self, transaction: Transaction, setting: &Setting) -> Done {
+        if transaction::examined_bytes(&transaction, &self.keys) > setting.options.max_examined_bytes {
+            return Done::Aborted { held: false, step: 0, problem: StepProblem::TooMuchWork };
+        }
         let Transaction { conditions, then, otherwise } = transaction;
         let held = conditions
             .iter()
@@ -199,7 +204,7 @@ impl State {
         let mut writes = Writes::new();
         for (key, value) in commit.writes {
             // The key keeps its lease, as it does after a compare-and-set, an append or an increment.
-            let lease = self.keys.get(&key).and_then(|record| record.lease);
+            let lease = self.keys.version(&key).and_then(|version| version.record.lease);
             writes.insert(key, value.map(|value| super::keys::NewValue { value, lease }));
         }
         self.commit(writes, setting);
@@ -213,18 +218,18 @@ impl State {
         {
             self.deferred.append(&mut writes.split_off(&second));
         }
-        for (key, value) in &writes {
-            let before = self.keys.get(key).and_then(|record| record.lease);
-            self.leases.reattach(key, before, value.as_ref().and_then(|value| value.lease));
-        }
         // Replicas would diverge if a local clock entered the state, so a correct store uses log time here.
         let now_ms = self.clock_ms(setting, Defect::NondeterministicApply);
-        self.keys.commit(writes, now_ms);
+        self.keys.commit(writes, now_ms, |key, from, to| self.leases.reattach(Attached::Key, key, from, to));
     }
 
+    /// If the expired leases have very many keys, some are left to the next entries. A lease may always last longer.
     fn expire_leases(&mut self, setting: &Setting) {
         let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
-        while let Some(lease) = self.leases.expired(now_ms) {
+        let before = self.leases.attached_bytes;
+        while before - self.leases.attached_bytes < setting.options.max_lease_bytes
+            && let Some(lease) = self.leases.expired(now_ms)
+        {
             self.end_lease(lease, setting);
         }
     }
@@ -232,12 +237,15 @@ impl State {
     /// Deletes a lease's keys, in as few revisions as the size limit allows, and releases its locks. Returns false for
     /// an unknown lease.
     fn end_lease(&mut self, id: LeaseId, setting: &Setting) -> bool {
-        let Some(lease) = self.leases.remove(id) else { return false };
-        for name in &lease.locks {
-            self.locks.remove(name);
+        if self.leases.remove(id).is_none() {
+            return false;
+        }
+        for name in self.leases.names(Attached::Lock, id) {
+            self.leases.reattach(Attached::Lock, &name, Some(id), None);
+            self.locks.remove(&name);
         }
         let (mut writes, mut bytes) = (Writes::new(), 0);
-        for key in lease.keys {
+        for key in self.leases.names(Attached::Key, id) {
             let key_bytes = transaction::write_bytes(key.len(), 0);
             if bytes + key_bytes > setting.options.max_transaction_bytes {
                 self.commit(std::mem::take(&mut writes), setting);

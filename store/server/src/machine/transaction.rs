@@ -26,13 +26,13 @@
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects};
 
-use super::keys::{Keys, NewValue, RangeCollector, Writes, next_record};
+use super::keys::{Keys, NewValue, RangeCollector, Version, Writes, next_version};
 use super::leases::Leases;
 use super::locks::Locks;
 use super::outcome::{Done, RECORD_BYTES, RangeResult, Record, StepProblem, StepResult};
 use super::{
-    Commit, Condition, Isolation, MachineOptions, Operand, RangeQuery, ReadItem, Relation, Revision,
-    RevisionProblem, Step,
+    Commit, Condition, Isolation, LeaseId, MachineOptions, Operand, RangeQuery, ReadItem, Relation, Revision,
+    RevisionProblem, Step, Transaction,
 };
 
 use std::sync::Arc;
@@ -46,6 +46,7 @@ pub(super) struct Overlay<'a> {
     remaining_result_bytes: usize,
     remaining_write_bytes: usize,
     remaining_scans: usize,
+    max_lease_bytes: usize,
 }
 
 impl<'a> Overlay<'a> {
@@ -63,18 +64,27 @@ impl<'a> Overlay<'a> {
             remaining_result_bytes: options.max_transaction_bytes,
             remaining_write_bytes: options.max_transaction_bytes,
             remaining_scans: options.max_scanned_changes,
+            max_lease_bytes: options.max_lease_bytes,
         }
     }
 
+    fn version(&self, key: &Bytes) -> Option<Version> {
+        let previous = self.keys.version(key);
+        let Some(written) = self.writes.get(key) else { return previous };
+        Some(next_version(previous.as_ref(), written.clone()?, self.keys.revision().next(), self.now_ms))
+    }
+
     fn get(&self, key: &Bytes) -> Option<Arc<Record>> {
-        let previous = self.keys.get(key);
-        match self.writes.get(key) {
-            None => previous.cloned(),
-            Some(written) => written.clone().map(|value| {
-                let revision = self.keys.revision().next();
-                Arc::new(next_record(previous.map(Arc::as_ref), value, revision, self.now_ms))
-            }),
+        Some(self.keys.load(key, self.version(key)?))
+    }
+
+    fn check_lease(&self, key: &Bytes, id: LeaseId) -> Result<(), StepProblem> {
+        let is_full =
+            self.leases.get(id).ok_or(StepProblem::LeaseUnknown)?.attached_bytes >= self.max_lease_bytes;
+        if is_full && self.version(key).is_none_or(|version| version.record.lease != Some(id)) {
+            return Err(StepProblem::LeaseFull);
         }
+        Ok(())
     }
 
     /// Executes the steps and returns their results and writes. The error names the first step that failed.
@@ -96,8 +106,8 @@ impl<'a> Overlay<'a> {
             },
             Step::DeleteRange(query) => StepResult::DeletedRange { count: self.delete_range(&query)? },
             Step::Put { key, value, lease } => {
-                if lease.is_some_and(|lease| self.leases.get(lease).is_none()) {
-                    return Err(StepProblem::LeaseUnknown);
+                if let Some(lease) = lease {
+                    self.check_lease(&key, lease)?;
                 }
                 self.change(key, Some(NewValue { value, lease }))?;
                 StepResult::Put
@@ -114,7 +124,7 @@ impl<'a> Overlay<'a> {
                 }
             }
             Step::Delete { key } => {
-                let existed = self.get(&key).is_some();
+                let existed = self.version(&key).is_some();
                 self.change(key, None)?;
                 StepResult::Deleted { existed }
             }
@@ -164,7 +174,7 @@ impl<'a> Overlay<'a> {
 
     /// Returns the number of deleted keys. The limit on writes bounds the work.
     fn delete_range(&mut self, query: &RangeQuery) -> Result<u64, StepProblem> {
-        let stored = self.keys.current_range(query).map(|(key, _)| key.clone());
+        let stored = self.keys.current_range(query).map(|(key, _)| key);
         let mut count = 0;
         for key in stored.chain(self.own_keys(query)?) {
             if self.writes.get(&key) != Some(&None) {
@@ -178,9 +188,9 @@ impl<'a> Overlay<'a> {
     /// Reads a range, merging the transaction's writes over the state. O(result limit + writes).
     fn range(&mut self, query: &RangeQuery) -> Result<RangeResult, StepProblem> {
         let own = self.own_keys(query)?;
-        let stored = self.keys.current_range(query).filter(|(key, _)| !self.writes.contains_key(*key));
-        let mut stored = stored.map(|(key, record)| (key, Arc::clone(record))).peekable();
-        let mut own = own.iter().filter_map(|key| Some((key, self.get(key)?))).peekable();
+        let mut stored =
+            self.keys.current_range(query).filter(|(key, _)| !self.writes.contains_key(key)).peekable();
+        let mut own = own.iter().filter_map(|key| Some((key.clone(), self.version(key)?))).peekable();
         let mut collected = RangeCollector::new(query, self.remaining_result_bytes);
         loop {
             let item = match (stored.peek(), own.peek()) {
@@ -188,9 +198,8 @@ impl<'a> Overlay<'a> {
                 (_, Some(_)) => own.next(),
                 (_, None) => stored.next(),
             };
-            match item {
-                Some((key, record)) if collected.add(key, &record) => {}
-                _ => return Ok(collected.result),
+            if item.is_none_or(|(key, version)| !collected.add(self.keys, &key, version)) {
+                return Ok(collected.result);
             }
         }
     }
@@ -205,14 +214,34 @@ fn parse_number(value: &[u8]) -> Result<i64, StepProblem> {
     std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()).ok_or(StepProblem::NotANumber)
 }
 
+/// Returns the size of the values that a transaction may read without returning or writing them.
+pub(super) fn examined_bytes(transaction: &Transaction, keys: &Keys) -> usize {
+    let size_of = |key| keys.version(key).map_or(0, |version| version.value_bytes);
+    let mut bytes = 0;
+    for condition in &transaction.conditions {
+        if let Condition::Key { key, operand: Operand::Value(_), .. } = condition {
+            bytes += size_of(key);
+        }
+    }
+    for step in transaction.then.iter().chain(&transaction.otherwise) {
+        if let Step::Increment { key, .. } = step {
+            bytes += size_of(key);
+        }
+    }
+    bytes
+}
+
 /// Evaluates a condition.
 pub(super) fn holds(condition: &Condition, keys: &Keys, locks: &Locks, defects: Defects) -> bool {
     match condition {
         Condition::Key { key, relation, operand } => {
-            let record = keys.get(key).map(Arc::as_ref);
+            let version = keys.version(key);
+            let record = version.as_ref().map(|version| &version.record);
             let revision = |of: fn(&Record) -> Revision| record.map_or(Revision(0), of);
             match operand {
-                Operand::Value(value) => record.is_some_and(|record| relation.holds(&record.value, value)),
+                Operand::Value(value) => {
+                    keys.get(key).is_some_and(|record| relation.holds(&record.value, value))
+                }
                 Operand::Lease(id) => relation
                     .holds(&record.and_then(|record| record.lease).unwrap_or_default().0.cast_signed(), id),
                 Operand::Version(version) => {

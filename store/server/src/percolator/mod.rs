@@ -23,6 +23,8 @@ labrys_raft::number! {
     Timestamp
 }
 
+crate::database::number_key!(u64: Timestamp);
+
 impl Timestamp {
     /// The amount by which timestamps advance in a millisecond.
     const PER_MS: u64 = 1000;

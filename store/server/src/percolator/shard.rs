@@ -14,12 +14,12 @@
 //! shard is O(1).
 
 use bytes::Bytes;
-use imbl::{OrdMap, OrdSet};
 use labrys_raft::{Defect, Defects};
 use serde::{Deserialize, Serialize};
 
 use super::{KeyRange, Page, Timestamp, Write, successor};
 use crate::api::limits::bounded_list;
+use crate::database::{Rows, Table, id};
 
 /// A change of a shard.
 #[allow(missing_docs, reason = "the variants document their fields")]
@@ -107,17 +107,24 @@ pub struct Lock {
     pub primary: Bytes,
 }
 
-/// One item of a shard's state, as it is stored in a Raft snapshot.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Item {
-    Marks { safe_point: Timestamp, collected: Timestamp },
-    Lock(Lock, Option<Bytes>),
-    Version { key: Bytes, at: Timestamp, txn: Timestamp, value: Option<Bytes> },
-    Rollback(Timestamp, Bytes),
-    Uncollected(Timestamp, Bytes),
+/// What a shard has besides its tables. Part of the format on disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Marks {
+    safe_point: Timestamp,
+    /// The highest timestamp of a [`Command::Collect`].
+    collected: Timestamp,
+    /// Estimated size of the locks and versions.
+    pub(crate) data_bytes: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A collection frees at most so many versions, and as many rollback records. The next one goes on.
+const MAX_COLLECTED: usize = 100_000;
+
+fn data_bytes(key: &Bytes, value: Option<&Bytes>) -> u64 {
+    (key.len() + value.map_or(0, Bytes::len) + 64) as u64
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Version {
     txn: Timestamp,
     value: Option<Bytes>,
@@ -127,16 +134,14 @@ struct Version {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shard {
     /// Locks with their staged values, by key.
-    locks: OrdMap<Bytes, (Lock, Option<Bytes>)>,
+    locks: Table<{ id::SHARD_LOCKS }, Bytes, (Lock, Option<Bytes>)>,
     /// Committed values and tombstones, by key and commit timestamp.
-    versions: OrdMap<(Bytes, Timestamp), Version>,
+    versions: Table<{ id::SHARD_VERSIONS }, (Bytes, Timestamp), Version>,
     /// Rollback records, as transaction and key.
-    rollbacks: OrdSet<(Timestamp, Bytes)>,
+    rollbacks: Table<{ id::SHARD_ROLLBACKS }, (Timestamp, Bytes), ()>,
     /// The versions that garbage collection has yet to visit, oldest first.
-    uncollected: OrdSet<(Timestamp, Bytes)>,
-    safe_point: Timestamp,
-    /// The highest timestamp of a [`Command::Collect`].
-    collected: Timestamp,
+    uncollected: Table<{ id::SHARD_UNCOLLECTED }, (Timestamp, Bytes), ()>,
+    pub(crate) marks: Marks,
 }
 
 impl Shard {
@@ -149,13 +154,18 @@ impl Shard {
                     return refusal;
                 }
                 for (key, value) in writes {
-                    self.locks.insert(key.clone(), (Lock { key, txn, primary: primary.clone() }, value));
+                    self.unlock(&key, txn);
+                    self.marks.data_bytes += data_bytes(&key, value.as_ref());
+                    self.locks
+                        .insert(&key, &(Lock { key: key.clone(), txn, primary: primary.clone() }, value));
                 }
             }
             Command::Commit { txn, at, keys } => return Reply::Status(self.commit(txn, at, keys, defects)),
             Command::Rollback { txn, keys } => return Reply::Status(self.roll_back(txn, keys)),
-            Command::RaiseSafePoint(safe_point) => self.safe_point = self.safe_point.max(safe_point),
-            Command::Collect(below) => self.collect(below.min(self.safe_point)),
+            Command::RaiseSafePoint(safe_point) => {
+                self.marks.safe_point = self.marks.safe_point.max(safe_point)
+            }
+            Command::Collect(below) => self.collect(below.min(self.marks.safe_point)),
         }
         Reply::Done
     }
@@ -166,8 +176,8 @@ impl Shard {
             Query::Scan { range, snapshot } => self.scan(range, *snapshot, defects),
             Query::Status { txn, key } => Reply::Status(self.status(key, *txn)),
             Query::LockBelow(limit) => {
-                let found = self.locks.values().find(|(lock, _)| lock.txn < *limit);
-                found.map_or(Reply::Done, |(lock, _)| Reply::Locked(lock.clone()))
+                let found = self.locks.iter().map(|(_, (lock, _))| lock).find(|lock| lock.txn < *limit);
+                found.map_or(Reply::Done, Reply::Locked)
             }
         }
     }
@@ -180,11 +190,11 @@ impl Shard {
         snapshot: Timestamp,
         defects: Defects,
     ) -> Option<Reply> {
-        if snapshot < self.safe_point {
+        if snapshot < self.marks.safe_point {
             return Some(Reply::TooOld);
         }
         // A delayed prewrite must not revive a transaction whose other keys are already rolled back.
-        if self.rollbacks.contains(&(txn, key.clone())) && !defects.has(Defect::ShardedLatePrewrite) {
+        if self.rollbacks.get(&(txn, key.clone())).is_some() && !defects.has(Defect::ShardedLatePrewrite) {
             return Some(Reply::Status(Status::RolledBack));
         }
         // The first committer wins.
@@ -192,7 +202,7 @@ impl Shard {
             return Some(Reply::Conflict(key.clone()));
         }
         let (lock, _) = self.locks.get(key)?;
-        (lock.txn != txn).then(|| Reply::Locked(lock.clone()))
+        (lock.txn != txn).then_some(Reply::Locked(lock))
     }
 
     fn commit(&mut self, txn: Timestamp, at: Timestamp, keys: Vec<Bytes>, defects: Defects) -> Status {
@@ -206,8 +216,9 @@ impl Shard {
         }
         for key in keys {
             if let Some(value) = self.unlock(&key, txn) {
-                self.uncollected.insert((at, key.clone()));
-                self.versions.insert((key, at), Version { txn, value });
+                self.marks.data_bytes += data_bytes(&key, value.as_ref());
+                self.uncollected.insert(&(at, key.clone()), &());
+                self.versions.insert(&(key, at), &Version { txn, value });
             }
         }
         Status::Committed(at)
@@ -221,18 +232,19 @@ impl Shard {
         for key in keys {
             self.unlock(&key, txn);
             // Written even if there was no lock: the prewrite may still be in flight.
-            self.rollbacks.insert((txn, key));
+            self.rollbacks.insert(&(txn, key), &());
         }
         Status::RolledBack
     }
 
     fn status(&self, key: &Bytes, txn: Timestamp) -> Status {
-        let mut later = self.versions.range((key.clone(), txn)..).take_while(|((other, _), _)| other == key);
+        let mut later =
+            self.versions.range(&(key.clone(), txn), None).take_while(|((other, _), _)| other == key);
         if let Some(((_, at), _)) = later.find(|(_, version)| version.txn == txn) {
-            Status::Committed(*at)
-        } else if self.rollbacks.contains(&(txn, key.clone())) {
+            Status::Committed(at)
+        } else if self.rollbacks.get(&(txn, key.clone())).is_some() {
             Status::RolledBack
-        } else if txn < self.collected && !self.is_locked_by(key, txn) {
+        } else if txn < self.marks.collected && !self.is_locked_by(key, txn) {
             Status::Forgotten
         } else {
             Status::Pending
@@ -240,31 +252,32 @@ impl Shard {
     }
 
     fn scan(&self, range: &KeyRange, snapshot: Timestamp, defects: Defects) -> Reply {
-        if snapshot < self.safe_point {
+        if snapshot < self.marks.safe_point {
             return Reply::TooOld;
         }
         let page = self.page(range, snapshot);
         let covered = KeyRange { start: range.start.clone(), end: page.next.clone().or(range.end.clone()) };
-        let locks = self.locks.range(range.start.clone()..).map(|(_, (lock, _))| lock);
+        let locks = self.locks.range(&range.start, None).map(|(_, (lock, _))| lock);
         // Only locks with `txn` below the snapshot block the read, because their transactions may have a commit timestamp below the
         // snapshot. Any other transaction will commit above the snapshot, since a commit timestamp is always above `txn`.
         match locks.take_while(|lock| covered.contains(&lock.key)).find(|lock| lock.txn < snapshot) {
-            Some(lock) if !defects.has(Defect::ShardedReadIgnoresLock) => Reply::Locked(lock.clone()),
+            Some(lock) if !defects.has(Defect::ShardedReadIgnoresLock) => Reply::Locked(lock),
             _ => Reply::Page(page),
         }
     }
 
     /// Returns the committed rows at `snapshot`, regardless of locks.
     fn page(&self, range: &KeyRange, snapshot: Timestamp) -> Page {
-        let key_from = |from: Bytes| self.versions.get_next(&(from, Timestamp(0))).map(|((key, _), _)| key);
+        let key_from =
+            |from: Bytes| self.versions.range(&(from, Timestamp(0)), None).next().map(|((key, _), _)| key);
         let keys = std::iter::successors(key_from(range.start.clone()), |key| key_from(successor(key)));
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for key in keys.take_while(|key| range.contains(key)) {
             if bytes >= Page::FULL_BYTES {
-                return Page { rows, next: Some(key.clone()) };
+                return Page { rows, next: Some(key) };
             }
-            if let Some((_, Version { value: Some(value), .. })) = self.version_at(key, snapshot) {
-                let row = (key.clone(), value.clone());
+            if let Some((_, Version { value: Some(value), .. })) = self.version_at(&key, snapshot) {
+                let row = (key, value);
                 bytes += Page::row_bytes(&row);
                 rows.push(row);
             }
@@ -275,24 +288,23 @@ impl Shard {
     /// Drops each key's versions below `below`, except for the newest of them. If that version is a tombstone, it is dropped too.
     /// Complexity: O(commits and rollbacks since the last collection).
     fn collect(&mut self, below: Timestamp) {
-        self.collected = self.collected.max(below);
-        while let Some((at, key)) = pop_below(&mut self.uncollected, below) {
-            if let Some((replaced, _)) = self.version_at(&key, Timestamp(at.0.saturating_sub(1))) {
-                self.versions.remove(&(key.clone(), replaced));
-            }
-            let own = (key, at);
-            if self.versions.get(&own).is_some_and(|version| version.value.is_none()) {
-                self.versions.remove(&own);
+        self.marks.collected = self.marks.collected.max(below);
+        for (at, key) in remove_below(&mut self.uncollected, below) {
+            let replaced = self.version_at(&key, Timestamp(at.0.saturating_sub(1)));
+            let tombstone = self.versions.get(&(key.clone(), at)).filter(|version| version.value.is_none());
+            for (at, version) in replaced.into_iter().chain(tombstone.map(|version| (at, version))) {
+                self.versions.remove(&(key.clone(), at));
+                self.marks.data_bytes =
+                    self.marks.data_bytes.saturating_sub(data_bytes(&key, version.value.as_ref()));
             }
         }
         // These rollback records are no longer needed: a late prewrite of their transactions is now refused as below the safe point.
-        while pop_below(&mut self.rollbacks, below).is_some() {}
+        remove_below(&mut self.rollbacks, below);
     }
 
     /// Returns the newest version of `key` up to `snapshot`, with its commit timestamp.
-    fn version_at(&self, key: &Bytes, snapshot: Timestamp) -> Option<(Timestamp, &Version)> {
-        let ((found, at), version) = self.versions.get_prev(&(key.clone(), snapshot))?;
-        (found == key).then_some((*at, version))
+    fn version_at(&self, key: &Bytes, snapshot: Timestamp) -> Option<(Timestamp, Version)> {
+        self.versions.last_up_to(&(key.clone(), snapshot))
     }
 
     fn is_locked_by(&self, key: &Bytes, txn: Timestamp) -> bool {
@@ -301,43 +313,23 @@ impl Shard {
 
     /// Removes the lock on `key` if `txn` holds it, and returns its staged value.
     fn unlock(&mut self, key: &Bytes, txn: Timestamp) -> Option<Option<Bytes>> {
-        self.is_locked_by(key, txn).then(|| self.locks.remove(key))?.map(|(_, value)| value)
+        let (_, value) = self.locks.get(key).filter(|(lock, _)| lock.txn == txn)?;
+        self.locks.remove(key);
+        self.marks.data_bytes = self.marks.data_bytes.saturating_sub(data_bytes(key, value.as_ref()));
+        Some(value)
     }
 
-    /// Returns the whole state, for a Raft snapshot. An unused shard has no items.
-    pub(crate) fn items(&self) -> impl Iterator<Item = Item> {
-        let Shard { locks, versions, rollbacks, uncollected, safe_point, collected } = self;
-        let marks = Item::Marks { safe_point: *safe_point, collected: *collected };
-        let version = |((key, at), Version { txn, value }): (&(Bytes, Timestamp), &Version)| Item::Version {
-            key: key.clone(),
-            at: *at,
-            txn: *txn,
-            value: value.clone(),
-        };
-        ((*safe_point > Timestamp(0)).then_some(marks).into_iter())
-            .chain(locks.values().cloned().map(|(lock, value)| Item::Lock(lock, value)))
-            .chain(versions.iter().map(version))
-            .chain(rollbacks.iter().cloned().map(|(txn, key)| Item::Rollback(txn, key)))
-            .chain(uncollected.iter().cloned().map(|(at, key)| Item::Uncollected(at, key)))
-    }
-
-    /// Adds an item that was read from a Raft snapshot.
-    pub(crate) fn restore(&mut self, item: Item) {
-        match item {
-            Item::Marks { safe_point, collected } => {
-                (self.safe_point, self.collected) = (safe_point, collected)
-            }
-            Item::Lock(lock, value) => drop(self.locks.insert(lock.key.clone(), (lock, value))),
-            Item::Version { key, at, txn, value } => {
-                drop(self.versions.insert((key, at), Version { txn, value }))
-            }
-            Item::Rollback(txn, key) => drop(self.rollbacks.insert((txn, key))),
-            Item::Uncollected(at, key) => drop(self.uncollected.insert((at, key))),
-        }
+    pub(crate) fn tables(&mut self) -> [(u8, &mut Rows); 4] {
+        [self.locks.untyped(), self.versions.untyped(), self.rollbacks.untyped(), self.uncollected.untyped()]
     }
 }
 
-fn pop_below(set: &mut OrdSet<(Timestamp, Bytes)>, limit: Timestamp) -> Option<(Timestamp, Bytes)> {
-    set.get_min().filter(|(at, _)| *at < limit)?;
-    set.remove_min()
+fn remove_below<const ID: u8>(
+    set: &mut Table<ID, (Timestamp, Bytes), ()>,
+    limit: Timestamp,
+) -> Vec<(Timestamp, Bytes)> {
+    let oldest = set.iter().map(|(item, ())| item).take_while(|(at, _)| *at < limit);
+    let removed = Vec::from_iter(oldest.take(MAX_COLLECTED));
+    removed.iter().for_each(|item| set.remove(item));
+    removed
 }

@@ -71,7 +71,7 @@ points! {
     BeforeLogRemove "before-log-remove"
         "The disk thread is about to delete a compacted segment. An error stops the node."
     BeforeSnapshotRename "before-snapshot-rename"
-        "The snapshot thread has a complete, synced snapshot under a temporary name. An error stops the node."
+        "The snapshot thread has synced a checkpoint, and its manifest under a temporary name. An error stops the node."
 }
 
 impl FromStr for Point {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::node_loop::NodeHandle;
 use super::watches::{Sleeper, WatchId};
@@ -19,6 +19,8 @@ const BATCH_REVISIONS: usize = 1024;
 struct Watched {
     range: RangeQuery,
     next: Revision,
+    wants_previous: bool,
+    _room: OwnedSemaphorePermit,
 }
 
 /// Each watch is either asleep in the index, or has an alarm in the channel, or is lagging.
@@ -40,12 +42,18 @@ impl Feed {
     }
 
     /// Adds a watch whose id is not in use. Returns the node's revision, or `None` if it is shutting down.
-    pub async fn add(&mut self, id: WatchId, range: RangeQuery, from: Option<Revision>) -> Option<Revision> {
-        let begin = self
-            .node
-            .inspect(move |node| (node.replica().watch_from(from), node.replica().machine().revision()));
+    pub async fn add(
+        &mut self,
+        id: WatchId,
+        range: RangeQuery,
+        from: Option<Revision>,
+        wants_previous: bool,
+        room: OwnedSemaphorePermit,
+    ) -> Option<Revision> {
+        let begin =
+            self.node.inspect_state(move |state| (state.watch_from(from), state.machine().revision()));
         let (next, revision) = begin.await?;
-        self.watches.insert(id, Watched { range, next });
+        self.watches.insert(id, Watched { range, next, wants_previous, _room: room });
         self.lagging.push_back(id);
         Some(revision)
     }
@@ -76,9 +84,14 @@ impl Feed {
             }
         }
         let id = self.lagging[0];
-        let (range, next) = (self.watches[&id].range.clone(), self.watches[&id].next);
-        let changes = self.node.inspect(move |node| {
-            node.replica().machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES)
+        let Watched { next, wants_previous, .. } = self.watches[&id];
+        let range = self.watches[&id].range.clone();
+        let changes = self.node.inspect_state(move |state| {
+            let mut batch = state.machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES)?;
+            if wants_previous {
+                state.machine().add_previous(&mut batch, BATCH_BYTES);
+            }
+            Ok(batch)
         });
         let changes = changes.await?;
         self.lagging.pop_front();

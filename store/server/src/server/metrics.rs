@@ -60,15 +60,16 @@ pub(super) async fn serve(listener: Listener, services: Services) -> std::io::Re
 
 /// A node is healthy if it runs and knows a leader, itself or another.
 async fn health(State(services): State<Services>) -> (StatusCode, &'static str) {
-    match services.handle.inspect(|node| node.status(None)).await {
+    match services.handle.inspect(|node| node.status()).await {
         Some(NodeStatus { leader: Some(_), .. }) => (StatusCode::OK, "serving\n"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "not serving\n"),
     }
 }
 
 async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
-    let inspect = services.handle.inspect(|node| (node.status(None), node.waiting()));
-    let Some((status, waiting)) = inspect.await else {
+    let inspect =
+        services.handle.inspect(|node| (node.status(), node.waiting(), node.replica().progress().data_bytes));
+    let Some((status, waiting, data_bytes)) = inspect.await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down\n".to_owned());
     };
     let gauges = [
@@ -80,6 +81,7 @@ async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
         ("applied_index", "Last index applied to the state machine", status.applied_index),
         ("snapshot_index", "Last index in the newest snapshot; 0: there is none", status.snapshot_index),
         ("keys", "Keys that exist", status.key_count),
+        ("data_bytes", "Size of the data, as --max-data-bytes counts it", data_bytes),
         ("log_bytes", "Size of the log's files", services.disk.log_bytes()),
         ("inflight_requests", "Pending requests", waiting as u64),
         ("uptime_seconds", "Time since the node started", status.uptime_ms / 1000),

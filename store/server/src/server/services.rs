@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use labrys_raft::{LogIndex, Message, NodeId};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -67,10 +67,11 @@ impl Services {
     async fn send_changes(
         &self,
         request: WatchRequest,
+        room: OwnedSemaphorePermit,
         sender: &mpsc::Sender<Result<WatchReply, Status>>,
     ) -> Option<()> {
         let mut feed = Feed::new(self.handle.clone());
-        feed.add(0, request.range, request.from).await?;
+        feed.add(0, request.range, request.from, false, room).await?;
         let mut reported = None;
         loop {
             // The first batch is sent even if it is empty, so that the watcher has a revision to resume from.
@@ -112,10 +113,12 @@ impl Node for Services {
     type WatchStream = ReceiverStream<Result<WatchReply, Status>>;
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        let room =
+            self.handle.sleepers().reserve(&request.get_ref().range).map_err(Status::resource_exhausted)?;
         // At most one batch is buffered while the previous one is sent.
         let (sender, replies) = mpsc::channel(1);
         let services = self.clone();
-        tokio::spawn(async move { services.send_changes(request.into_inner(), &sender).await });
+        tokio::spawn(async move { services.send_changes(request.into_inner(), room, &sender).await });
         Ok(Response::new(ReceiverStream::new(replies)))
     }
 
@@ -136,9 +139,11 @@ impl Node for Services {
     }
 
     async fn status(&self, request: Request<Option<u64>>) -> Result<Response<NodeStatus>, Status> {
-        let digest_at_index = request.into_inner().map(LogIndex);
-        let inspect = self.handle.inspect(move |node| node.status(digest_at_index));
-        let mut status = inspect.await.ok_or_else(shutting_down)?;
+        let mut status = self.handle.inspect(|node| node.status()).await.ok_or_else(shutting_down)?;
+        if let Some(index) = request.into_inner() {
+            let digest = self.handle.inspect_state(move |state| state.machine().digest(LogIndex(index)));
+            status.digest_at_index = digest.await.ok_or_else(shutting_down)?;
+        }
         status.leader_address = status.leader.and_then(|leader| self.addresses.of(NodeId(leader)));
         Ok(Response::new(status))
     }

@@ -7,14 +7,13 @@ use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
 use labrys_raft::{Input, NodeId};
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use super::replica::{SnapshotEvent, SnapshotJob};
 use crate::disk::StorageError;
 use crate::snapshots::{Received, SnapshotStore};
 
-/// Runs jobs until the queue closes or one fails, and passes each result to `report`. Stops early, even within a job,
-/// when `should_continue` returns false.
+/// Runs jobs until the queue closes or one fails, and passes each result to `report`. Stops early when `should_continue` returns false.
 pub fn run(
     id: NodeId,
     mut store: SnapshotStore,
@@ -26,7 +25,7 @@ pub fn run(
         if !should_continue() {
             break;
         }
-        if let Some(event) = work(&mut store, id, job, should_continue)? {
+        if let Some(event) = work(&mut store, id, job)? {
             report(event);
         }
     }
@@ -38,12 +37,12 @@ pub fn work(
     store: &mut SnapshotStore,
     id: NodeId,
     job: SnapshotJob,
-    should_continue: &dyn Fn() -> bool,
 ) -> Result<Option<SnapshotEvent>, StorageError> {
     match job {
-        SnapshotJob::Take { point, machine } => {
+        SnapshotJob::Take { point, state } => {
             let began = Instant::now();
-            let Some(snapshot) = store.take(point, &machine, should_continue)? else { return Ok(None) };
+            let checkpoint = store.take(point, &state)?;
+            let snapshot = &checkpoint.snapshot;
             info!(
                 event = "snapshot_taken",
                 node = id.0,
@@ -52,7 +51,7 @@ pub fn work(
                 ms = began.elapsed().as_secs_f64() * 1000.0,
                 "took a snapshot"
             );
-            Ok(Some(SnapshotEvent::Taken(snapshot)))
+            Ok(Some(SnapshotEvent::Taken(checkpoint)))
         }
         SnapshotJob::Receive { snapshot, offset, data } => {
             let index = snapshot.index();
@@ -71,22 +70,8 @@ pub fn work(
             }))
         }
         SnapshotJob::Read { to, index, offset, length } => {
-            match store.read(index, offset, length) {
-                Ok(read) => Ok(read
-                    .map(|data| SnapshotEvent::Other(Input::SnapshotChunkRead { to, index, offset, data }))),
-                Err(error @ StorageError::DamagedSnapshot { .. }) => {
-                    error!(
-                        event = "snapshot_damaged",
-                        node = id.0,
-                        follower = to.0,
-                        index = index.0,
-                        "cannot send a snapshot to a follower: {error}. A new one will be sent once there is newer state. This \
-                             node's disk is unreliable"
-                    );
-                    Ok(Some(SnapshotEvent::Other(Input::SnapshotUnreadable { index })))
-                }
-                Err(error) => Err(error),
-            }
+            let read = store.read(to, index, offset, length)?;
+            Ok(read.map(|data| SnapshotEvent::Other(Input::SnapshotChunkRead { to, index, offset, data })))
         }
         SnapshotJob::DropBelow { index } => {
             store.drop_below(index)?;

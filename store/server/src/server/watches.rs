@@ -1,11 +1,11 @@
-//! Watches. One that lags asks the node loop for one batch at a time, so a slow client does not accumulate memory. One that has caught
+//! Watches. One that lags asks the applier for one batch at a time, so a slow client does not accumulate memory. One that has caught
 //! up sleeps in an index, and is looked at only if a key with the prefix of its range changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::machine::{Machine, RangeQuery, Revision};
 
@@ -21,17 +21,34 @@ pub struct Sleeper {
     pub alarm: mpsc::UnboundedSender<(WatchId, Revision)>,
 }
 
-/// The sleeping watches, shared by the node loop and the streams.
+/// The sleeping watches, shared by the applier and the streams.
 #[derive(Clone)]
-pub struct Sleepers(Arc<Mutex<Index>>);
+pub struct Sleepers {
+    index: Arc<Mutex<Index>>,
+    /// In KiB, for all watches of the node.
+    room: Arc<Semaphore>,
+}
+
+const MAX_WATCHES_KIB: usize = 64 * 1024;
 
 impl Sleepers {
     pub fn new(revision: Revision) -> Sleepers {
-        Sleepers(Arc::new(Mutex::new(Index { through: revision, ..Index::default() })))
+        Sleepers {
+            index: Arc::new(Mutex::new(Index { through: revision, ..Index::default() })),
+            room: Arc::new(Semaphore::new(MAX_WATCHES_KIB)),
+        }
+    }
+
+    /// Reserves memory for a watch: its keys, rounded up to a KiB.
+    pub fn reserve(&self, range: &RangeQuery) -> Result<OwnedSemaphorePermit, &'static str> {
+        let kib = 1 + (range.start.len() + range.end.as_ref().map_or(0, Bytes::len)) / 1024;
+        Arc::clone(&self.room)
+            .try_acquire_many_owned(kib as u32)
+            .map_err(|_| "the node has as many watches as it may")
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Index> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -93,14 +110,14 @@ impl Index {
     }
 
     /// Looks at each sleeper at most once, however many keys have changed.
-    fn wake(&mut self, keys: &BTreeSet<&Bytes>, revision: Revision) {
+    fn wake(&mut self, keys: &BTreeSet<Bytes>, revision: Revision) {
         let prefixes =
             keys.iter().flat_map(|key| self.lengths.range(..=key.len()).map(|&length| &key[..length]));
         for prefix in BTreeSet::from_iter(prefixes.filter(|prefix| self.by_prefix.contains_key(*prefix))) {
             let Some(sleepers) = self.by_prefix.get_mut(prefix) else { continue };
             sleepers.retain(|&(_, id), sleeper| {
                 let is_woken = keys
-                    .range::<&Bytes, _>(&sleeper.range.start..)
+                    .range::<Bytes, _>(&sleeper.range.start..)
                     .next()
                     .is_some_and(|key| sleeper.range.contains(key));
                 if is_woken {
@@ -136,8 +153,8 @@ mod tests {
                 }
                 index.insert((1, id), Sleeper { range, alarm: alarm.clone() });
             }
-            index.wake(&BTreeSet::from([&Bytes::from(key.clone())]), Revision(7));
-            index.wake(&BTreeSet::from([&Bytes::from(key.clone())]), Revision(8));
+            index.wake(&BTreeSet::from([Bytes::from(key.clone())]), Revision(7));
+            index.wake(&BTreeSet::from([Bytes::from(key.clone())]), Revision(8));
             prop_assert_eq!(BTreeSet::from_iter(std::iter::from_fn(|| alarms.try_recv().ok())), expected);
         }
     }

@@ -1,7 +1,7 @@
 //! The format of a backup, which `etcdctl snapshot save` fetches and `labrys-store restore` reads.
 //!
 //! ```text
-//! magic │ applied index u64 │ length u64 │ the state machine's bytes │ zeros │ CRC32C of all before u32
+//! magic │ applied index u64 │ length u64 │ the stream of all rows │ zeros │ CRC32C of all before u32
 //! ```
 //!
 //! Numbers are little-endian. The zeros make the size 32 more than a multiple of 512, without which etcdctl takes it for truncated.
@@ -9,11 +9,13 @@
 use std::io::{self, BufReader, Read, Write};
 
 use crc32c::{Crc32cReader, Crc32cWriter};
-use labrys_raft::{Defects, LogIndex};
+use labrys_raft::{LogIndex, Membership, SnapshotPoint, Term};
 
-use crate::machine::{Machine, MachineOptions, MachineSnapshot};
+use super::SnapshotStore;
+use crate::machine::MachineSnapshot;
 
-const MAGIC: [u8; 8] = *b"LbrysBk1";
+const MAGIC: [u8; 8] = *b"LbrysBk2";
+const CHUNK_BYTES: u64 = 1024 * 1024;
 /// The header and the checksum.
 const FRAME_BYTES: u64 = 28;
 
@@ -67,8 +69,8 @@ impl Backup {
     }
 }
 
-/// Returns the state in a backup, and its checksum. Fails if the backup is damaged or truncated.
-pub fn read(source: impl Read) -> io::Result<(MachineSnapshot, u32)> {
+/// Stores a backup as the first snapshot of a new cluster, and returns its checksum. Fails if the backup is damaged or truncated.
+pub fn restore(source: impl Read, store: &mut SnapshotStore, membership: Membership) -> io::Result<u32> {
     let mut source = Crc32cReader::new(BufReader::new(source));
     let mut header = [[0; 8]; 3];
     source.read_exact(header.as_flattened_mut())?;
@@ -76,36 +78,22 @@ pub fn read(source: impl Read) -> io::Result<(MachineSnapshot, u32)> {
         return Err(io::Error::other("it is not a backup of labrys-store"));
     };
     let (applied, state_bytes) = (LogIndex(u64::from_le_bytes(applied)), u64::from_le_bytes(state_bytes));
-    let machine = Machine::restore(
-        &mut (&mut source).take(state_bytes),
-        applied,
-        MachineOptions::default(),
-        Defects::NONE,
-    )?;
+    let mut writer = store.new_database().map_err(io::Error::other)?;
+    for start in (0..state_bytes).step_by(CHUNK_BYTES as usize) {
+        let mut chunk = vec![0; (state_bytes - start).min(CHUNK_BYTES) as usize];
+        source.read_exact(&mut chunk)?;
+        writer.import(&chunk).map_err(io::Error::other)?;
+    }
     io::copy(&mut (&mut source).take(padding_bytes(state_bytes)), &mut io::sink())?;
     let (checksum, mut rest) = (source.crc32c(), Vec::new());
     source.take(5).read_to_end(&mut rest)?;
     if rest != checksum.to_le_bytes() {
         return Err(io::Error::other("its checksum is wrong"));
     }
-    Ok((machine.snapshot(), checksum))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_damage_and_any_truncation_is_noticed() {
-        let backup = Backup::of(Machine::new(MachineOptions::default(), Defects::NONE).snapshot()).unwrap();
-        let mut file = Vec::new();
-        backup.write_to(&mut file).unwrap();
-        assert_eq!((file.len() as u64, file.len() % 512), (backup.size_bytes(), 32));
-        assert!(read(&file[..]).is_ok());
-        for position in 0..file.len() {
-            let mut damaged = file.clone();
-            damaged[position] ^= 1;
-            assert!(read(&damaged[..]).is_err() && read(&file[..position]).is_err(), "{position}");
-        }
+    let point = SnapshotPoint { index: applied.max(LogIndex(1)), term: Term(1), membership };
+    if writer.snapshot(point.clone()).length_bytes != state_bytes {
+        return Err(io::Error::other("its rows are malformed"));
     }
+    store.finish_import(writer, point).map_err(io::Error::other)?;
+    Ok(checksum)
 }

@@ -1,203 +1,225 @@
-//! Tests of snapshot files on the simulated disk.
+//! Tests of snapshots on the simulated disk.
 
-use labrys_raft::{Input, Membership, NodeId, Payload};
+use labrys_raft::{Defect, Entry, Membership, Payload, Term};
+use labrys_seed::Seed;
+use rand::Rng as _;
 
 use super::*;
-use crate::disk::SimulatedDisk;
-use crate::server::replica::{SnapshotEvent, SnapshotJob};
-use crate::server::snapshot_thread::work;
+use crate::disk::{FailureKind, SimulatedDisk};
+use crate::exit::Exit;
+use crate::machine::{Body, Command, Operation, Stamped, WriteId};
 
-fn machine(entries: u64) -> Machine {
-    let mut machine = Machine::new(MachineOptions::default(), Defects::NONE);
-    (1..=entries).for_each(|index| drop(machine.apply(&entry(index, 3))));
-    machine
+pub(crate) fn point(index: u64) -> SnapshotPoint {
+    SnapshotPoint {
+        index: LogIndex(index),
+        term: Term(3),
+        membership: Membership::of_voters([NodeId(1), NodeId(2)]),
+    }
 }
 
-fn entry(index: u64, term: u64) -> Entry {
-    Entry { term: Term(term), index: LogIndex(index), payload: Payload::Noop }
+pub(crate) fn open(disk: &SimulatedDisk, defects: Defects) -> Result<SnapshotStore, StorageError> {
+    SnapshotStore::open(Box::new(disk.clone()), MachineOptions::default(), defects)
 }
 
-fn point(index: u64) -> SnapshotPoint {
-    let membership = Membership::of_voters([NodeId(1), NodeId(2)]);
-    SnapshotPoint { index: LogIndex(index), term: Term(3), membership }
+pub(crate) fn stream(machine: &Machine) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    machine.snapshot().write_to(&mut bytes).unwrap();
+    bytes
 }
 
-fn open(disk: &SimulatedDisk) -> SnapshotStore {
-    open_with(disk, Defects::NONE)
+struct Node {
+    disk: SimulatedDisk,
+    store: SnapshotStore,
+    machine: Machine,
 }
 
-fn open_with(disk: &SimulatedDisk, defects: Defects) -> SnapshotStore {
-    SnapshotStore::open(Box::new(disk.clone()), MachineOptions::default(), defects).unwrap()
-}
+impl Node {
+    fn on(disk: &SimulatedDisk, defects: Defects) -> Result<Node, StorageError> {
+        let store = open(disk, defects)?;
+        let machine =
+            store.newest()?.map_or_else(|| Machine::new(MachineOptions::default(), defects), |(_, it)| it);
+        Ok(Node { disk: disk.clone(), store, machine })
+    }
 
-fn take(store: &mut SnapshotStore, index: u64) -> Result<Snapshot, StorageError> {
-    let taken = store.take(point(index), &machine(index).snapshot(), &|| true)?;
-    Ok(taken.expect("the snapshot was not cancelled"))
-}
+    /// Returns a new node that has taken snapshots at these indexes.
+    fn after(indexes: &[u64], defects: Defects) -> Node {
+        let mut node = Node::on(&SimulatedDisk::new(), defects).unwrap();
+        for &index in indexes {
+            node.take(index).unwrap();
+        }
+        node
+    }
 
-/// Returns the index of the snapshot recovered with these log entries, and the number of corrupt snapshots that were skipped.
-fn newest(disk: &SimulatedDisk, entries: &[Entry]) -> Result<(u64, usize), StorageError> {
-    let found = open(disk).find_newest(entries)?;
-    let index = found.newest.map_or(0, |(snapshot, machine)| {
-        assert_eq!(machine.applied(), snapshot.index());
-        snapshot.index().0
-    });
-    Ok((index, found.skipped.len()))
-}
-
-#[test]
-fn recovery_finds_the_newest_snapshot() {
-    let disk = SimulatedDisk::new();
-    let mut store = open(&disk);
-    take(&mut store, 4).unwrap();
-    let snapshot = take(&mut store, 9).unwrap();
-    disk.lose_power(&mut |_| 0);
-    let (found, machine_found) = open(&disk).find_newest(&[]).unwrap().newest.unwrap();
-    assert_eq!(found, snapshot);
-    assert_eq!(machine_found.digest(LogIndex(9)), machine(9).digest(LogIndex(9)));
-    store.drop_below(LogIndex(9)).unwrap();
-    assert_eq!(disk.list().unwrap(), [snapshot_name(LogIndex(9), Term(3))]);
-}
-
-#[test]
-fn snapshot_is_atomic_at_every_crash_point() {
-    let mut kills = 0;
-    for operations in 0..20 {
-        for kept in [0, 1, 1000] {
-            let disk = SimulatedDisk::new();
-            let mut store = open(&disk);
-            take(&mut store, 4).unwrap();
-            disk.kill_process_after(operations);
-            let outcome = take(&mut store, 9);
-            let was_killed = disk.start_process();
-            kills += usize::from(was_killed);
-            disk.lose_power(&mut |limit| limit.min(kept));
-            let (index, skipped) = newest(&disk, &[]).unwrap();
-            assert_eq!(skipped, 0, "{operations} {kept}");
-            assert!(index == 9 || (index == 4 && outcome.is_err()), "{operations} {kept}: {index}");
+    fn apply_up_to(&mut self, last: u64) {
+        for index in self.machine.applied().0 + 1..=last {
+            let operation = Operation::put(format!("key {}", index % 7), index.to_string().repeat(500));
+            let command =
+                Stamped { time_ms: 0, body: Body::Client(Command { write_id: WriteId::NONE, operation }) };
+            let payload = Payload::Command(command.encode().unwrap());
+            self.machine.apply(&Entry { term: Term(3), index: LogIndex(index), payload });
         }
     }
-    // Seven operations: create, header, body, footer, sync, rename, directory sync. Removing a missing file does not
-    // count.
-    assert_eq!(kills, 3 * 7, "every operation was a crash point");
+
+    fn take(&mut self, index: u64) -> Result<Snapshot, StorageError> {
+        self.apply_up_to(index);
+        let checkpoint = self.store.take(point(index), &self.machine.begin_checkpoint())?;
+        self.machine.end_checkpoint(&checkpoint);
+        self.store.drop_below(LogIndex(index))?;
+        Ok(checkpoint.snapshot.clone())
+    }
+
+    fn receive(&mut self, snapshot: &Snapshot, bytes: &[u8]) -> Result<(), StorageError> {
+        let Received::Whole(machine) = self.store.receive(snapshot, 0, bytes)? else {
+            panic!("it was refused")
+        };
+        self.machine = *machine;
+        self.store.drop_below(snapshot.index())
+    }
+}
+
+/// Returns the index at which a node restarts, after comparing all its rows with those of a machine that has no disk.
+fn recovered(disk: &SimulatedDisk) -> Result<u64, StorageError> {
+    let (node, mut bytes) = (Node::on(disk, Defects::NONE)?, Vec::new());
+    node.machine
+        .snapshot()
+        .write_to(&mut bytes)
+        .map_err(|error| error.downcast::<StorageError>().unwrap())?;
+    let mut control = Node::after(&[], Defects::NONE);
+    control.apply_up_to(node.machine.applied().0);
+    assert!(bytes == stream(&control.machine), "wrong rows were served");
+    Ok(node.machine.applied().0)
+}
+
+#[test]
+fn taking_and_receiving_are_atomic_at_every_crash_point() {
+    let (mut rng, mut leader) = (Seed(1).rng(), Node::after(&[], Defects::NONE));
+    let (snapshot, bytes) = (leader.take(20).unwrap(), stream(&leader.machine));
+    for (before, receives) in [(&[][..], false), (&[2, 4, 6, 9], false), (&[2, 9], true)] {
+        for operations in 0.. {
+            let mut node = Node::after(before, Defects::NONE);
+            node.disk.kill_process_after(operations);
+            let outcome = if receives { node.receive(&snapshot, &bytes) } else { node.take(20).map(drop) };
+            let was_killed = node.disk.start_process();
+            node.disk.lose_power(&mut |limit| rng.random_range(0..=limit));
+            let index = recovered(&node.disk).unwrap();
+            assert!(
+                index == 20 || outcome.is_err() && index == *before.last().unwrap_or(&0),
+                "{operations}: {index}"
+            );
+            Node::on(&node.disk, Defects::NONE).unwrap().take(25).unwrap();
+            assert_eq!((recovered(&node.disk).unwrap(), node.disk.files().len()), (25, 2));
+            if !was_killed {
+                assert!(operations >= 6);
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn pages_whose_sync_has_failed_are_not_trusted_after_a_restart() {
+    let mut node = Node::after(&[4], Defects::NONE);
+    node.disk.fail_next_sync(FailureKind::InputOutput);
+    assert_eq!(Exit::from(&node.take(9).unwrap_err()), Exit::DiskFailed);
+    Node::on(&node.disk, Defects::NONE).unwrap().take(12).unwrap();
+    node.disk.lose_power(&mut |_| 0);
+    assert_eq!(recovered(&node.disk).unwrap(), 12);
 }
 
 #[test]
 fn with_snapshot_not_atomic_file_a_partial_snapshot_replaces_a_complete_one() {
-    let disk = SimulatedDisk::new();
-    let mut store = open_with(&disk, Defects::NONE.with(Defect::SnapshotNotAtomicFile));
-    take(&mut store, 4).unwrap();
-    disk.kill_process_after(3);
-    assert!(take(&mut store, 9).is_err());
-    disk.start_process();
-    assert!(matches!(newest(&disk, &[]), Err(StorageError::IrreplaceableSnapshot { .. })));
+    let mut node = Node::after(&[4], Defects::NONE.with(Defect::SnapshotNotAtomicFile));
+    node.disk.kill_process_after(3);
+    assert!(node.take(9).is_err() && node.disk.start_process());
+    assert_eq!(Exit::from(&recovered(&node.disk).unwrap_err()), Exit::Corrupt);
 }
 
 #[test]
 fn with_no_dir_fsync_power_loss_loses_a_snapshot() {
-    let disk = SimulatedDisk::new();
-    let mut store = open_with(&disk, Defects::NONE.with(Defect::NoDirFsync));
-    take(&mut store, 4).unwrap();
-    disk.lose_power(&mut |_| 0);
-    assert_eq!(newest(&disk, &[]).unwrap(), (0, 0));
+    let node = Node::after(&[4], Defects::NONE.with(Defect::NoDirFsync));
+    node.disk.lose_power(&mut |_| 0);
+    assert_eq!(recovered(&node.disk).unwrap(), 0);
 }
 
 #[test]
-fn any_flipped_bit_is_noticed_and_refused_unless_the_log_has_everything() {
-    let disk = SimulatedDisk::new();
-    let snapshot = take(&mut open(&disk), 4).unwrap();
-    let name = snapshot_name(snapshot.index(), snapshot.term());
-    let whole: Vec<Entry> = (1..=5).map(|index| entry(index, 3)).collect();
-    for offset in 0..disk.read(&name).unwrap().len() {
-        disk.flip_bit(&name, offset, 5);
-        let error = newest(&disk, &whole[1..]).unwrap_err();
-        let is_version = (4..8).contains(&offset);
-        match error {
-            StorageError::UnusableSnapshot { .. } if is_version => {}
-            StorageError::IrreplaceableSnapshot { .. } => {
-                assert!(error.to_string().contains(&name) && error.to_string().contains("backup"), "{error}");
-                assert_eq!(newest(&disk, &whole).unwrap(), (0, 1), "the log covers the snapshot");
-                assert!(newest(&disk, &whole[..3]).is_err(), "this log ends before the snapshot");
+fn no_damage_to_any_page_or_to_the_manifest_is_served() {
+    let mut node = Node::after(&[2, 4, 6, 8], Defects::NONE);
+    let mut stale = node.disk.read("state-1.redb").unwrap();
+    node.take(12).unwrap();
+    stale.resize(1 << 20, 0);
+    for ((name, length), step) in node.disk.files().into_iter().zip([4096, 29]) {
+        for kind in ["flip", "truncate", "stale", "misdirected"] {
+            let mut noticed = 0;
+            for start in (step..=length - step).step_by(step) {
+                let damage = node.disk.corrupt(&name, |bytes| match kind {
+                    "flip" => bytes[start + 20] ^= 1,
+                    "truncate" => bytes.truncate(start),
+                    "stale" => bytes[start..start + step].copy_from_slice(&stale[start..start + step]),
+                    _ => bytes.copy_within(start - step..start, start),
+                });
+                match recovered(&node.disk) {
+                    Ok(index) => assert_eq!(index, 12),
+                    Err(error) => {
+                        assert!(
+                            Exit::from(&error) == Exit::Corrupt && error.to_string().contains(&name),
+                            "{error}"
+                        );
+                        noticed += 1;
+                    }
+                }
+                damage.iter().for_each(|damage| node.disk.repair(damage));
             }
-            other => panic!("byte {offset}: {other}"),
+            assert!(noticed > 0 && recovered(&node.disk).is_ok(), "{name}: {kind}");
         }
-        disk.flip_bit(&name, offset, 5);
     }
-    assert_eq!(newest(&disk, &[]).unwrap(), (4, 0));
 }
 
 #[test]
-fn older_snapshot_and_log_replace_a_corrupt_snapshot() {
-    let disk = SimulatedDisk::new();
-    let mut store = open(&disk);
-    take(&mut store, 4).unwrap();
-    take(&mut store, 9).unwrap();
-    disk.flip_bit(&snapshot_name(LogIndex(9), Term(3)), 20, 0);
-    let from = |first: u64| (first..=10).map(|index| entry(index, 3)).collect::<Vec<_>>();
-    assert_eq!(newest(&disk, &from(5)).unwrap(), (4, 1));
-    assert!(matches!(newest(&disk, &from(6)), Err(StorageError::IrreplaceableSnapshot { .. })));
-}
-
-/// Returns a snapshot's body.
-fn bytes_of(store: &SnapshotStore, snapshot: &Snapshot) -> Bytes {
-    store.read(snapshot.index(), 0, snapshot.length_bytes).unwrap().unwrap()
-}
-
-#[test]
-fn received_snapshot_is_durable_and_usable_after_the_last_chunk() {
-    let leader = SimulatedDisk::new();
-    let mut store = open(&leader);
-    let snapshot = take(&mut store, 9).unwrap();
-    let bytes = bytes_of(&store, &snapshot);
-    assert!(store.read(LogIndex(8), 0, 1).unwrap().is_none(), "there is no snapshot at index 8");
-
-    let disk = SimulatedDisk::new();
-    let mut follower = open(&disk);
-    let half = bytes.len() / 2;
-    let part = follower.receive(&snapshot, 0, &bytes[..half]).unwrap();
-    assert!(matches!(part, Received::Part { end } if end == half as u64));
-    assert!(matches!(follower.receive(&snapshot, 1, &bytes[1..]).unwrap(), Received::Damaged));
-    let Received::Whole(restored) = follower.receive(&snapshot, half as u64, &bytes[half..]).unwrap() else {
-        panic!("the last chunk did not complete the snapshot");
-    };
-    assert_eq!(restored.digest(LogIndex(9)), machine(9).digest(LogIndex(9)));
-    disk.lose_power(&mut |_| 0);
-    assert_eq!(newest(&disk, &[]).unwrap(), (9, 0));
-    assert_eq!(bytes_of(&open(&disk), &snapshot), bytes, "the received snapshot can be sent to another node");
+fn a_snapshot_is_sent_in_any_chunks_while_later_ones_are_taken() {
+    let (mut leader, mut follower) = (Node::after(&[4], Defects::NONE), Node::after(&[2], Defects::NONE));
+    let (snapshot, bytes) = (leader.take(9).unwrap(), stream(&leader.machine));
+    assert_eq!(snapshot.length_bytes, bytes.len() as u64);
+    assert!(leader.store.read(NodeId(2), LogIndex(4), 0, 1).unwrap().is_none());
+    for (number, expected) in (0..).zip(bytes.chunks(333)) {
+        leader.apply_up_to(10 + number);
+        let later = leader.store.take(point(10 + number), &leader.machine.begin_checkpoint()).unwrap();
+        leader.machine.end_checkpoint(&later);
+        let mut read =
+            |offset, length| leader.store.read(NodeId(2), LogIndex(9), offset, length).unwrap().unwrap();
+        assert_eq!(read(number * 111, 1)[0], bytes[number as usize * 111]);
+        assert_eq!(read(number * 333, expected.len() as u64), expected);
+        assert_eq!(recovered(&follower.disk).unwrap(), 2);
+        follower.store.receive(&snapshot, number * 333, expected).unwrap();
+    }
+    follower.disk.lose_power(&mut |_| 0);
+    assert_eq!(recovered(&follower.disk).unwrap(), 9);
 }
 
 #[test]
-fn corrupt_or_incomplete_received_snapshot_leaves_no_file() {
-    let mut store = open(&SimulatedDisk::new());
-    let snapshot = take(&mut store, 9).unwrap();
-    let mut bytes = bytes_of(&store, &snapshot).to_vec();
-    let disk = SimulatedDisk::new();
-    let mut follower = open(&disk);
-    bytes[3] ^= 1;
-    assert!(matches!(follower.receive(&snapshot, 0, &bytes).unwrap(), Received::Damaged));
-    bytes[3] ^= 1;
-    follower.receive(&snapshot, 0, &bytes[..5]).unwrap();
-    drop(open(&disk));
-    assert!(disk.list().unwrap().is_empty());
+fn a_damaged_snapshot_is_refused_and_its_files_are_removed() {
+    let (mut leader, mut follower) = (Node::after(&[], Defects::NONE), Node::after(&[], Defects::NONE));
+    let (snapshot, bytes) = (leader.take(1).unwrap(), stream(&leader.machine));
+    for position in (0..bytes.len()).step_by(7) {
+        let mut damaged = bytes.clone();
+        damaged[position] ^= 1;
+        assert!(matches!(follower.store.receive(&snapshot, 0, &damaged).unwrap(), Received::Damaged));
+    }
+    follower.receive(&snapshot, &bytes).unwrap();
+    assert_eq!(follower.disk.files().len(), 2);
 }
 
 #[test]
-fn cancelled_snapshot_is_not_recovered() {
-    let disk = SimulatedDisk::new();
-    let cancelled = open(&disk).take(point(4), &machine(4).snapshot(), &|| false).unwrap();
-    assert_eq!((cancelled, newest(&disk, &[]).unwrap()), (None, (0, 0)));
-}
-
-#[test]
-fn a_snapshot_that_was_damaged_since_it_was_written_is_not_sent() {
-    let disk = SimulatedDisk::new();
-    let mut store = open(&disk);
-    let snapshot = take(&mut store, 9).unwrap();
-    disk.flip_bit(&snapshot_name(LogIndex(9), Term(3)), 20, 3); // In the body.
-    let error = store.read(LogIndex(9), 0, 1).unwrap_err();
-    assert!(matches!(error, StorageError::DamagedSnapshot { .. }), "{error}");
-    let job =
-        SnapshotJob::Read { to: NodeId(2), index: LogIndex(9), offset: 0, length: snapshot.length_bytes };
-    let event = work(&mut store, NodeId(1), job, &|| true).unwrap();
-    assert!(matches!(event, Some(SnapshotEvent::Other(Input::SnapshotUnreadable { .. }))), "{event:?}");
+fn any_damage_to_a_backup_and_any_truncation_is_noticed() {
+    let backup = backup::Backup::of(Node::after(&[], Defects::NONE).machine.snapshot()).unwrap();
+    let mut file = Vec::new();
+    backup.write_to(&mut file).unwrap();
+    assert_eq!((file.len() as u64, file.len() % 512), (backup.size_bytes(), 32));
+    let restore =
+        |file: &[u8]| backup::restore(file, &mut Node::after(&[], Defects::NONE).store, point(1).membership);
+    assert!(restore(&file).is_ok());
+    for position in 0..file.len() {
+        let mut damaged = file.clone();
+        damaged[position] ^= 1;
+        assert!(restore(&damaged).is_err() && restore(&file[..position]).is_err(), "{position}");
+    }
 }

@@ -202,7 +202,7 @@ fn lagging_node_gets_a_snapshot_and_all_nodes_restart_from_snapshots() {
             let is_compacted = || {
                 // The follower that installed a snapshot has little log to compact.
                 let has_dropped = id == follower || files(&cluster, id, "wal-")[0] != first_segment;
-                has_dropped && files(&cluster, id, "snapshot-").len() == 1
+                has_dropped && files(&cluster, id, "state-").len() == 2
             };
             while !is_compacted() {
                 assert!(std::time::Instant::now() < deadline, "node {id}: {:?}", files(&cluster, id, ""));

@@ -12,6 +12,7 @@ mod failpoints;
 mod gateway;
 mod hostile;
 mod identity;
+mod large;
 mod limits;
 mod malformed;
 mod members;

@@ -100,21 +100,6 @@ fn joint_change_replaces_several_nodes_including_the_leader() {
 }
 
 #[test]
-fn watch_starts_at_a_revision_and_filters_by_prefix() {
-    block_on(async {
-        let cluster = Cluster::start(3);
-        cluster.leader().await;
-        for (key, value) in [("x", "1"), ("y", "a b"), ("x", "3")] {
-            done(&cluster, &["put", key, value]).await;
-        }
-        let seen = done(&cluster, &["watch", "--from", "3", "--count", "1"]).await;
-        assert_eq!(seen, json!({ "revision": 3, "changes": [{ "key": "y", "value": "a b" }] }));
-        let seen = done(&cluster, &["watch", "x", "--from", "3", "--count", "1"]).await;
-        assert_eq!(seen, json!({ "revision": 4, "changes": [{ "key": "x", "value": "3" }] }));
-    });
-}
-
-#[test]
 fn invalid_commands_are_refused_definitely_with_a_reason() {
     block_on(async {
         let cluster = Cluster::start(1);

@@ -161,9 +161,7 @@ fn client_needs_both_the_certificate_and_the_token() {
     let nodes = Nodes::start(&[&node, &node, &node]);
 
     // These commands use different kinds of connection.
-    for verb in
-        [&["put", "x", "1"][..], &["watch", "--from", "1", "--count", "1"], &["status"], &["members", "list"]]
-    {
+    for verb in [&["put", "x", "1"][..], &["status"], &["members", "list"]] {
         nodes.done(&user, verb);
     }
 

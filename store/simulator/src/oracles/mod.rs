@@ -28,6 +28,7 @@ mod states;
 
 use std::fmt;
 
+use labrys_store::machine::Machine;
 use labrys_store::raft::{LogIndex, Message, PersistBatch, Role, Status};
 use labrys_store::server::Replica;
 
@@ -135,7 +136,7 @@ impl Oracles {
     }
 
     /// Checks a node after a step or a start.
-    pub fn stepped(&mut self, at_ns: u64, node: usize, replica: &Replica) {
+    pub fn stepped(&mut self, at_ns: u64, node: usize, replica: &Replica, machine: &Machine) {
         let status = replica.raft().status();
         let what = self.elections.stepped(node, &status);
         self.note(at_ns, Property::ElectionSafety, what);
@@ -155,7 +156,7 @@ impl Oracles {
             let what = self.durability.committing(node, replica, status.commit, before);
             self.note(at_ns, Property::DurableBeforePromised, what);
         }
-        let what = self.states.stepped(node, replica, &status);
+        let what = self.states.stepped(node, machine, &status);
         self.note(at_ns, Property::StateMachineSafety, what);
     }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use labrys_store::machine::Machine;
 use labrys_store::raft::{LogIndex, Status};
 use labrys_store::server::Replica;
 
@@ -21,12 +22,12 @@ impl States {
         self.applied.insert(node, replica.raft().status().snapshot.0.saturating_sub(1));
     }
 
-    pub(super) fn stepped(&mut self, node: usize, replica: &Replica, status: &Status) -> Option<String> {
+    pub(super) fn stepped(&mut self, node: usize, machine: &Machine, status: &Status) -> Option<String> {
         let before = self.applied.insert(node, status.applied.0).unwrap_or(0);
         let mut what = None;
         for index in before + 1..=status.applied.0 {
             // For entries covered by an installed snapshot, only the last digest is known.
-            let Some(digest) = replica.machine().digest(LogIndex(index)) else { continue };
+            let Some(digest) = machine.digest(LogIndex(index)) else { continue };
             let (first, first_node) = *self.digests.entry(index).or_insert((digest, node));
             if first != digest && what.is_none() {
                 what = Some(format!(

@@ -361,6 +361,7 @@ fn is_final(error: AttemptError) -> bool {
             | AttemptError::SequencePassed
             | AttemptError::ReplyForgotten
             | AttemptError::TooLarge
+            | AttemptError::NoSpace
             | AttemptError::Malformed
             | AttemptError::Unauthenticated
     )

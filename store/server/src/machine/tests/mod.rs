@@ -12,6 +12,9 @@ use labrys_raft::{Defect, Term};
 use proptest::prelude::*;
 
 use super::*;
+use crate::disk::SimulatedDisk;
+use crate::snapshots::SnapshotStore;
+use crate::snapshots::tests::point;
 
 fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
@@ -39,6 +42,9 @@ struct Driver {
     machine: Machine,
     time_ms: u64,
     sequence: u64,
+    store: SnapshotStore,
+    /// A checkpoint that has begun.
+    saving: Option<MachineSnapshot>,
 }
 
 impl Driver {
@@ -49,7 +55,24 @@ impl Driver {
     }
 
     fn with(options: MachineOptions, defects: Defects) -> Driver {
-        Driver { machine: Machine::new(options, defects), time_ms: 0, sequence: 0 }
+        let store = SnapshotStore::open(Box::new(SimulatedDisk::new()), options, defects).unwrap();
+        Driver { machine: Machine::new(options, defects), time_ms: 0, sequence: 0, store, saving: None }
+    }
+
+    fn begin_or_end_checkpoint(&mut self) {
+        match self.saving.take() {
+            None => self.saving = Some(self.machine.begin_checkpoint()),
+            Some(state) => {
+                self.machine.end_checkpoint(&self.store.take(point(state.applied().0), &state).unwrap())
+            }
+        }
+    }
+
+    /// Takes a checkpoint, and goes on with a machine that has been opened from it.
+    fn restart(&mut self) {
+        self.saving = None;
+        self.store.take(point(self.machine.applied().0), &self.machine.snapshot()).unwrap();
+        self.machine = self.store.newest().unwrap().unwrap().1;
     }
 
     fn run(&mut self, session: u128, sequence: u64, established: bool, operation: Operation) -> Outcome {
@@ -85,8 +108,8 @@ impl Driver {
         self.machine.apply(&Entry { term: Term(1), index, payload })
     }
 
-    fn value(&self, key: &str) -> Option<&[u8]> {
-        self.machine.get(key.as_bytes()).map(|value| &value[..])
+    fn value(&self, key: &str) -> Option<Bytes> {
+        self.machine.get(key.as_bytes())
     }
 
     fn at(&self, revision: u64, key: &str) -> Result<Option<Bytes>, RevisionProblem> {
@@ -126,12 +149,12 @@ fn put_compare_and_set_and_delete() {
         driver.run(1, 3, true, cas("x", Some("0"), "2")),
         done_at(3, 3, step(StepResult::NotSwapped { actual }))
     );
-    assert_eq!(driver.value("x"), Some(&b"1"[..]));
+    assert_eq!(driver.value("x"), Some(bytes("1")));
     assert_eq!(driver.run(1, 4, true, cas("y", None, "new")), done_at(4, 4, step(StepResult::Swapped)));
     let deleted = |existed| step(StepResult::Deleted { existed });
     assert_eq!(driver.run(1, 5, true, Operation::delete("x")), done_at(5, 5, deleted(true)));
     assert_eq!(driver.run(1, 6, true, Operation::delete("x")), done_at(6, 5, deleted(false)));
-    assert_eq!((driver.value("x"), driver.value("y")), (None, Some(&b"new"[..])));
+    assert_eq!((driver.value("x"), driver.value("y")), (None, Some(bytes("new"))));
 }
 
 #[test]
@@ -141,7 +164,7 @@ fn a_retry_gets_the_original_outcome_and_changes_nothing() {
     let first = driver.run(1, 1, false, cas("x", Some("0"), "1"));
     driver.run(2, 1, false, cas("x", Some("1"), "0"));
     assert_eq!(driver.run(1, 1, false, cas("x", Some("0"), "1")), first);
-    assert_eq!(driver.value("x"), Some(&b"0"[..]));
+    assert_eq!(driver.value("x"), Some(bytes("0")));
 }
 
 #[test]
@@ -151,7 +174,7 @@ fn without_deduplication_a_retry_is_executed_again() {
     driver.run(1, 1, false, cas("x", Some("0"), "1"));
     driver.run(2, 1, false, cas("x", Some("1"), "0"));
     driver.run(1, 1, false, cas("x", Some("0"), "1"));
-    assert_eq!(driver.value("x"), Some(&b"1"[..]));
+    assert_eq!(driver.value("x"), Some(bytes("1")));
 }
 
 #[test]
@@ -160,7 +183,7 @@ fn a_late_duplicate_of_an_earlier_operation_is_refused() {
     driver.run(1, 1, false, put("x", "1"));
     driver.run(1, 2, true, put("x", "2"));
     assert_eq!(driver.run(1, 1, false, put("x", "1")), Outcome::SequencePassed);
-    assert_eq!(driver.value("x"), Some(&b"2"[..]));
+    assert_eq!(driver.value("x"), Some(bytes("2")));
 }
 
 #[test]

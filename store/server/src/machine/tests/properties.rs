@@ -10,6 +10,7 @@ pub(super) enum Event {
     /// Sends a write with the previous sequence number, as a client does when it retries.
     Retry,
     Pass(u64),
+    Checkpoint,
 }
 
 fn key() -> impl Strategy<Value = Bytes> {
@@ -17,7 +18,9 @@ fn key() -> impl Strategy<Value = Bytes> {
 }
 
 fn value() -> impl Strategy<Value = Bytes> {
-    prop::sample::select(vec!["", "0", "1", "-3", "9223372036854775807", "text"]).prop_map(bytes)
+    prop::sample::select(
+        ["", "0", "1", "-3", "9223372036854775807", "text", &"large".repeat(80)].map(bytes).to_vec(),
+    )
 }
 
 fn lease() -> impl Strategy<Value = LeaseId> {
@@ -111,6 +114,7 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         8 => operation().prop_map(Event::Operation),
         1 => Just(Event::Retry),
+        1 => Just(Event::Checkpoint),
         1 => (0..30u64).prop_map(Event::Pass),
     ]
 }
@@ -126,6 +130,10 @@ impl Driver {
             Event::Operation(operation) => {
                 self.sequence += 1;
                 Some(self.run(0, self.sequence, false, operation))
+            }
+            Event::Checkpoint => {
+                self.begin_or_end_checkpoint();
+                None
             }
             Event::Retry if self.sequence == 0 => None,
             Event::Retry => Some(self.run(0, self.sequence, false, Operation::delete("a retry's content"))),

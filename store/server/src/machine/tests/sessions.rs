@@ -38,7 +38,7 @@ fn new_session_is_refused_while_none_can_be_evicted() {
     driver.run(2, 1, false, put("x", "2"));
     driver.time_ms = 99;
     assert_eq!(driver.run(3, 1, false, put("x", "3")), Outcome::TooManySessions);
-    assert_eq!(driver.value("x"), Some(&b"2"[..]));
+    assert_eq!(driver.value("x"), Some(bytes("2")));
     driver.time_ms = 100;
     assert!(is_done(&driver.run(3, 1, false, put("x", "3"))), "session 1 has been idle long enough");
     assert_eq!(driver.run(4, 1, false, put("x", "4")), Outcome::TooManySessions);
@@ -67,7 +67,7 @@ fn short_ttl_does_not_evict_a_session_whose_first_write_may_be_retried() {
     driver.time_ms = 99;
     assert_eq!(driver.run(1, 1, false, put("x", "1")), first);
     assert_eq!(driver.run(2, 3, true, put("x", "4")), Outcome::SessionExpired);
-    assert_eq!(driver.value("x"), Some(&b"3"[..]));
+    assert_eq!(driver.value("x"), Some(bytes("3")));
 }
 
 /// An action of a correct client. A correct client numbers its writes, retries only its latest write, and marks its session as
@@ -128,7 +128,7 @@ proptest! {
                 Outcome::SessionExpired => prop_assert!(was_established),
                 other => prop_assert!(false, "{:?}", other),
             }
-            let value = driver.value("n").map_or(0, |value| std::str::from_utf8(value).unwrap().parse().unwrap());
+            let value = driver.value("n").map_or(0, |value| std::str::from_utf8(&value).unwrap().parse().unwrap());
             prop_assert_eq!(value, expected);
             prop_assert!(driver.machine.state.sessions.len() <= count);
         }

@@ -1,98 +1,59 @@
-//! Snapshot round trips and invalid snapshots.
+//! Restarts from checkpoints.
 
-use super::properties::events;
+use super::properties::{Event, events};
 use super::*;
-
-fn written(machine: &Machine) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    machine.snapshot().write_to(&mut bytes).unwrap();
-    bytes
-}
-
-fn restored(bytes: &[u8], applied: LogIndex) -> std::io::Result<Machine> {
-    Machine::restore(&mut &bytes[..], applied, options(), Defects::NONE)
-}
+use crate::percolator::{Timestamp, shard};
+use crate::snapshots::tests::stream;
 
 #[test]
-fn restored_machine_deduplicates_retries_and_continues_with_the_same_digests() {
-    let mut original = Driver::new(8, Defects::NONE);
-    original.run(1, 1, false, put("x", "0"));
-    original.entry(Payload::Noop);
-    let first = original.run(2, 1, false, cas("x", Some("0"), "1"));
-    let frozen = original.machine.snapshot();
-    let applied = original.machine.applied();
-    original.run(3, 1, false, put("x", "later"));
-    let mut bytes = Vec::new();
-    frozen.write_to(&mut bytes).unwrap();
-
-    let mut copy = Driver { machine: restored(&bytes, frozen.applied()).unwrap(), time_ms: 0, sequence: 0 };
-    assert_eq!((copy.machine.applied(), copy.value("x")), (applied, Some(&b"1"[..])));
-    assert_eq!(copy.run(3, 1, false, put("x", "later")), done_at(applied.0 + 1, 4, step(StepResult::Put)));
-    for driver in [&mut original, &mut copy] {
-        assert_eq!(driver.run(2, 1, false, cas("x", Some("0"), "1")), first, "a retry is recognised");
-    }
-    let last = original.machine.applied();
-    assert_eq!(copy.machine.digest(last), original.machine.digest(last));
-    assert!(copy.machine.digest(last).is_some());
-    assert_eq!(written(&copy.machine), written(&original.machine), "equal states have equal snapshots");
-}
-
-#[test]
-fn with_dedup_lost_in_snapshot_a_retry_is_applied_again() {
-    let mut original = Driver::new(8, Defects::NONE);
-    original.run(1, 1, false, Operation::Step(Step::Increment { key: bytes("n"), by: 1 }));
-    let bytes = written(&original.machine);
-    for (defects, expected) in
-        [(Defects::NONE, &b"1"[..]), (Defects::NONE.with(Defect::DedupLostInSnapshot), b"2")]
+fn only_with_dedup_lost_in_snapshot_is_a_retry_applied_again() {
+    for (defects, expected) in [(Defects::NONE, "1"), (Defects::NONE.with(Defect::DedupLostInSnapshot), "2")]
     {
-        let machine = Machine::restore(&mut &bytes[..], LogIndex(1), options(), defects).unwrap();
-        let mut copy = Driver { machine, time_ms: 0, sequence: 0 };
-        copy.run(1, 1, false, Operation::Step(Step::Increment { key: super::bytes("n"), by: 1 }));
-        assert_eq!(copy.value("n"), Some(expected));
+        let mut driver = Driver::new(8, defects);
+        for _ in 0..2 {
+            driver.run(1, 1, false, Operation::Step(Step::Increment { key: bytes("n"), by: 1 }));
+            driver.restart();
+        }
+        assert_eq!(driver.value("n"), Some(bytes(expected)));
     }
 }
 
 #[test]
-fn truncated_or_misframed_snapshot_is_refused() {
-    let mut driver = Driver::new(8, Defects::NONE);
-    driver.run(1, 1, false, put("x", "0"));
-    let bytes = written(&driver.machine);
-    for length in 0..bytes.len() {
-        assert!(restored(&bytes[..length], LogIndex(1)).is_err(), "{length} of {} bytes", bytes.len());
+fn all_parts_of_a_shard_survive_a_restart() {
+    use shard::Command::*;
+    let (mut driver, txn) = (Driver::new(8, Defects::NONE), Timestamp(2));
+    let writes = ["a", "b", "c"].map(|key| (bytes(key), Some(bytes("1")))).to_vec();
+    for command in [
+        Prewrite { txn, snapshot: Timestamp(1), primary: bytes("a"), writes },
+        Commit { txn, at: Timestamp(3), keys: vec![bytes("a")] },
+        Rollback { txn, keys: vec![bytes("b")] },
+        RaiseSafePoint(Timestamp(4)),
+        Collect(Timestamp(4)),
+    ] {
+        let before = driver.machine.state.shard.clone();
+        driver.done(Operation::Shard(command));
+        let after = driver.machine.state.shard.clone();
+        driver.restart();
+        assert!(driver.machine.state.shard == after && after != before);
     }
-    let longer = [&bytes[..], &[0]].concat();
-    assert!(restored(&longer, LogIndex(1)).unwrap_err().to_string().contains("trailing data"));
-    let huge = [0xff; 8];
-    assert!(restored(&huge, LogIndex(1)).unwrap_err().to_string().contains("claims to have"));
-    assert!(restored(&bytes, LogIndex(1)).is_ok());
 }
 
 proptest! {
-    /// For any events before and after the snapshot, the restored machine has the same state, outcomes, digests and
-    /// snapshot bytes as the original.
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
     #[test]
-    fn restored_machine_is_indistinguishable_from_the_original(before in events(), after in events()) {
-        let mut original = Driver::new(8, Defects::NONE);
-        for event in before {
-            original.event(event);
+    fn a_restarted_machine_is_indistinguishable_from_one_without_a_disk(before in events(), after in events()) {
+        let (mut original, mut copy) = (Driver::new(8, Defects::NONE), Driver::new(8, Defects::NONE));
+        for events in [before, after] {
+            let (frozen, bytes) = (copy.machine.clone(), stream(&copy.machine));
+            for event in events {
+                let expected = if matches!(event, Event::Checkpoint) { None } else { original.event(event.clone()) };
+                prop_assert_eq!(copy.event(event), expected);
+            }
+            copy.restart();
+            prop_assert_eq!(&copy.machine.state, &original.machine.state);
+            prop_assert_eq!(stream(&copy.machine), stream(&original.machine), "equal digests and rows");
+            prop_assert_eq!(stream(&frozen), bytes, "a copy is immutable");
         }
-        let frozen = original.machine.snapshot();
-        let bytes = written(&original.machine);
-        let mut copy = Driver {
-            machine: restored(&bytes, original.machine.applied()).unwrap(),
-            time_ms: original.time_ms,
-            sequence: original.sequence,
-        };
-        prop_assert_eq!(&copy.machine.state, &original.machine.state);
-        for event in after {
-            prop_assert_eq!(copy.event(event.clone()), original.event(event));
-        }
-        prop_assert_eq!(&copy.machine.state, &original.machine.state);
-        let last = original.machine.applied();
-        prop_assert_eq!(copy.machine.digest(last), original.machine.digest(last));
-        prop_assert_eq!(written(&copy.machine), written(&original.machine));
-        let mut again = Vec::new();
-        frozen.write_to(&mut again).unwrap();
-        prop_assert_eq!(again, bytes, "the snapshot is immutable");
     }
 }

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::percolator::coordinator::{Cluster, Coordinator, Settings};
 use crate::percolator::oracle::{Oracle, StoredBound};
-use crate::percolator::shard::{Command, Item, Query, Reply, Shard, Status};
+use crate::percolator::shard::{Command, Query, Reply, Shard, Status};
 use crate::percolator::{Error, KeyRange, Page, Timestamp, Write};
 
 const SEEDS: u64 = 300;
@@ -110,18 +110,12 @@ impl World {
         reply
     }
 
-    /// Sometimes delivers a delayed command, or restarts a shard from a snapshot.
+    /// Sometimes delivers a delayed command.
     fn background(&self) {
         let count = self.in_flight.borrow().len();
         if count > 0 && self.chance.below(15) == 0 {
             let (shard, command) = self.in_flight.borrow_mut().swap_remove(self.chance.below(count));
             self.apply(shard, command);
-        }
-        if self.chance.fault(500) {
-            let (shard, mut restored) =
-                (&mut self.shards.borrow_mut()[self.chance.below(3)], Shard::default());
-            shard.items().for_each(|item| restored.restore(item));
-            assert_eq!(*shard, restored);
         }
     }
 
@@ -252,8 +246,8 @@ fn transactions_have_snapshot_isolation_and_leave_no_garbage() {
         let world = run_transactions(seed, Defects::NONE);
         assert_eq!(world.check(), Ok(()), "seed {seed}");
         let (_, range, last) = world.reads.borrow_mut().pop().unwrap();
-        let shards = world.shards.borrow();
-        let items = shards.iter().flat_map(Shard::items).filter(|item| !matches!(item, Item::Marks { .. }));
+        let mut shards = world.shards.borrow_mut();
+        let items = shards.iter_mut().flat_map(Shard::tables).flat_map(|(id, rows)| rows.all(id));
         assert_eq!((range, items.count()), (KeyRange::default(), last.rows.len()), "seed {seed}");
         for outcome in world.outcomes.borrow().values() {
             *outcomes.entry(outcome.as_ref().map_or_else(Error::name, |_| "ok")).or_insert(0) += 1;

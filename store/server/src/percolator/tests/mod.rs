@@ -79,5 +79,6 @@ fn collection_keeps_the_version_at_the_safe_point_and_never_calls_a_commit_rolle
     assert_eq!(prewrite(shard, 24, Some("c")), Reply::TooOld);
     assert_eq!(commit(shard, 10, 11), Reply::Status(Status::Forgotten));
     collect(shard, 35);
-    assert_eq!(shard.items().count(), 1, "only the safe point is left of a deleted key");
+    let rows: usize = shard.tables().iter().map(|(id, rows)| rows.all(*id).count()).sum();
+    assert_eq!((rows, shard.marks.data_bytes), (0, 0), "nothing is left of a deleted key");
 }

@@ -58,7 +58,7 @@ impl Cluster for Etcd {
 impl Maintenance for Etcd {
     async fn status(&self, _: Request<Empty>) -> Answer<StatusResponse> {
         let (header, (status, snapshot_bytes)) =
-            self.inspect(|node| (node.status(None), node.replica().snapshot_bytes())).await?;
+            self.inspect(|node| (node.status(), node.replica().snapshot_bytes())).await?;
         Ok(Response::new(StatusResponse {
             header: Some(header),
             version: VERSION.to_owned(),
@@ -78,7 +78,7 @@ impl Maintenance for Etcd {
         let permit = Arc::clone(&self.backups)
             .try_acquire_owned()
             .map_err(|_| Status::resource_exhausted("other backups are in progress"))?;
-        let (header, state) = self.inspect(|node| node.replica().machine().snapshot()).await?;
+        let (header, state) = self.inspect_state(crate::machine::Machine::snapshot).await?;
         let (sender, responses) = mpsc::channel(1);
         tokio::task::spawn_blocking(move || {
             let sent = Backup::of(state).and_then(|backup| {
@@ -127,7 +127,7 @@ impl Health for Etcd {
         if !request.get_ref().service.is_empty() {
             return Err(Status::not_found("only the whole node has a health: leave `service` empty"));
         }
-        let (_, leader) = self.inspect(|node| node.status(None).leader).await?;
+        let (_, leader) = self.inspect(|node| node.status().leader).await?;
         let status = if leader.is_some() { ServingStatus::Serving } else { ServingStatus::NotServing };
         Ok(Response::new(HealthCheckResponse { status: status.into() }))
     }

@@ -38,6 +38,7 @@ pub fn success_of(reply: Reply) -> Result<Success, Status> {
         Reply::NotLeader { .. } => no_leader(),
         Reply::Failed { error, detail } => match error {
             AttemptError::TooLarge => Status::invalid_argument("etcdserver: request is too large"),
+            AttemptError::NoSpace => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
             AttemptError::Overloaded => Status::resource_exhausted("etcdserver: too many requests"),
             AttemptError::Timeout | AttemptError::DeadlineExpired => {
                 Status::unavailable("etcdserver: request timed out")
@@ -75,10 +76,11 @@ pub fn of_result(done: &Done) -> Status {
 fn of_step(problem: StepProblem) -> Status {
     let limit = match problem {
         StepProblem::LeaseUnknown => return Status::not_found("etcdserver: requested lease not found"),
+        StepProblem::LeaseFull => return Status::resource_exhausted("the lease has as many keys as it may"),
         StepProblem::NotANumber | StepProblem::Overflow => return mismatch(),
         StepProblem::ResultTooLarge => "reads more than 4 MiB, or a range of more than 10,000 keys",
         StepProblem::WritesTooLarge => "changes more than 4 MiB, counting 64 bytes more for each key",
-        StepProblem::TooMuchWork => "goes over its own changes too often",
+        StepProblem::TooMuchWork => "goes over its own changes too often, or compares more than 64 MiB",
     };
     Status::invalid_argument(format!("nothing was changed, because the request {limit}. Use smaller ranges"))
 }

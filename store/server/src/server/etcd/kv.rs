@@ -42,7 +42,7 @@ fn decoded<T: prost::Message + Default>(items: Vec<bytes::Bytes>) -> Result<Vec<
 
 #[tonic::async_trait]
 impl KV for Etcd {
-    /// Reads page by page at one revision, so that the node loop has time for other work.
+    /// Reads page by page at one revision, so that the applier has time for other work.
     async fn range(&self, request: Request<RangeRequest>) -> Answer<RangeResponse> {
         let request = request.get_ref();
         ranges::check(request)?;

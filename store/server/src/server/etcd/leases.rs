@@ -9,7 +9,7 @@ use crate::api::etcd::{
     Empty, HeaderResponse, LeaseGrantRequest, LeaseLeasesResponse, LeaseReference, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use crate::machine::{Done, LeaseId, Operation};
+use crate::machine::{Done, LeaseId, Machine, Operation};
 
 /// As etcd does with its default options, the store lengthens a shorter lease, and refuses a longer one.
 const MIN_TTL_S: i64 = 2;
@@ -66,28 +66,24 @@ impl Lease for Etcd {
     ) -> Answer<LeaseTimeToLiveResponse> {
         let LeaseTimeToLiveRequest { id, keys: wants_keys } = request.into_inner();
         self.catch_up().await?;
-        let seen = self.inspect(move |node| {
-            (
-                node.replica().log_time_ms(),
-                node.replica().machine().lease(LeaseId(id.cast_unsigned())).cloned(),
-            )
+        let lease = LeaseId(id.cast_unsigned());
+        let seen = self.inspect_state(move |machine| {
+            (machine.lease(lease), if wants_keys { machine.keys_of(lease) } else { Vec::new() })
         });
-        let (header, (now_ms, lease)) = seen.await?;
+        let (header, (lease, keys)) = seen.await?;
+        let (_, now_ms) = self.inspect(|node| node.replica().log_time_ms()).await?;
         let mut response =
-            LeaseTimeToLiveResponse { header: Some(header), id, ttl: -1, granted_ttl: 0, keys: Vec::new() };
+            LeaseTimeToLiveResponse { header: Some(header), id, ttl: -1, granted_ttl: 0, keys };
         if let Some(lease) = lease {
             response.ttl = seconds(lease.expires_ms.saturating_sub(now_ms));
             response.granted_ttl = seconds(lease.ttl_ms);
-            if wants_keys {
-                response.keys.extend(lease.keys);
-            }
         }
         Ok(Response::new(response))
     }
 
     async fn list(&self, _: Request<Empty>) -> Answer<LeaseLeasesResponse> {
         self.catch_up().await?;
-        let (header, ids) = self.inspect(|node| node.replica().machine().lease_ids()).await?;
+        let (header, ids) = self.inspect_state(Machine::lease_ids).await?;
         let leases = ids.iter().map(|id| LeaseReference { id: id.0.cast_signed() }).collect();
         Ok(Response::new(LeaseLeasesResponse { header: Some(header), leases }))
     }

@@ -26,7 +26,7 @@ use crate::api::limits::check;
 use crate::client::logic::Reply;
 use crate::client::transport::{Connection, Remote, from_status};
 use crate::client::{AttemptError, Success};
-use crate::machine::{Command, Operation, Query, Reading, Revision, WriteId, Written};
+use crate::machine::{Command, Machine, Operation, Query, Reading, Revision, WriteId, Written};
 
 /// etcd's own limits, with its default options.
 const TIMEOUT: Duration = Duration::from_secs(7);
@@ -63,12 +63,23 @@ impl Etcd {
         }
     }
 
-    /// Looks at this node's state, which may be stale.
+    /// Looks at this node's view of Raft, which may be stale.
     async fn inspect<T: Send + 'static>(
         &self,
         look: impl FnOnce(&mut NodeLoop) -> T + Send + 'static,
     ) -> Result<(ResponseHeader, T), Status> {
-        let seen = self.node.handle.inspect(|node| (node.replica().machine().revision(), look(node)));
+        let seen = self.node.handle.inspect(|node| (node.replica().progress().revision, look(node)));
+        let (revision, seen) = seen.await.ok_or_else(errors::stopped)?;
+        Ok((self.header(revision), seen))
+    }
+
+    /// Looks at this node's state machine, which may be stale.
+    async fn inspect_state<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Machine) -> T + Send + 'static,
+    ) -> Result<(ResponseHeader, T), Status> {
+        let seen =
+            self.node.handle.inspect_state(|state| (state.machine().revision(), look(state.machine())));
         let (revision, seen) = seen.await.ok_or_else(errors::stopped)?;
         Ok((self.header(revision), seen))
     }

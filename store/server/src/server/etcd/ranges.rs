@@ -7,7 +7,7 @@ use super::errors::{require_key, unknown_value};
 use crate::api::etcd::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use crate::machine::{RECORD_BYTES, RangeQuery, RangeResult, Record, Revision};
 
-pub const MAX_REPLY_MIB: usize = 64;
+const MAX_REPLY_MIB: usize = 64;
 
 /// An empty `end` means the key alone, and a zero byte means no end.
 pub fn range_of(key: &Bytes, end: &Bytes) -> RangeQuery {
@@ -72,9 +72,10 @@ impl Selection<'_> {
             response.more |= response.kvs.len() > limit;
             response.kvs.truncate(limit);
         }
-        let bytes = |pair: &KeyValue| {
-            RECORD_BYTES + pair.key.len() + if request.keys_only { 0 } else { pair.value.len() }
-        };
+        if request.keys_only && request.sort_target() != SortTarget::Value {
+            response.kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
+        }
+        let bytes = |pair: &KeyValue| RECORD_BYTES + pair.key.len() + pair.value.len();
         if response.kvs.iter().map(bytes).sum::<usize>() > MAX_REPLY_MIB << 20 {
             return Err(Status::resource_exhausted(format!(
                 "the reply would exceed {MAX_REPLY_MIB} MiB. Read the range in parts, with a limit"

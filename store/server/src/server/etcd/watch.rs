@@ -8,17 +8,17 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::ranges::{MAX_REPLY_MIB, key_value, range_of, revision_of, successor};
+use super::ranges::{key_value, range_of, revision_of, successor};
 use super::{Answer, Etcd, errors};
 use crate::api::etcd::services::watch_server::Watch;
 use crate::api::etcd::{Event, EventType, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::machine::query::MAX_PREVIOUS_BYTES;
 use crate::machine::{Change, ChangeBatch, Revision};
 use crate::server::feed::{Feed, PROGRESS_INTERVAL};
 use crate::server::watches::WatchId;
 
 /// A response with this id concerns the whole stream.
 const NO_WATCH: WatchId = -1;
-const MAX_WATCHES_PER_STREAM: usize = 65_536;
 const MAX_KEY_BYTES: usize = 4096;
 
 /// A client may ask for an error if the node is cut off. That comes after so long without a leader, as in etcd.
@@ -94,20 +94,21 @@ impl Stream {
         if watch.key.is_empty() {
             watch.key = successor(&[]);
         }
-        if let Some(reason) = self.objection_to(&watch) {
-            let cancel_reason = reason.to_owned();
-            return self
-                .send(WatchResponse {
-                    created: true,
-                    canceled: true,
-                    cancel_reason,
-                    ..self.response(NO_WATCH, self.revision())
-                })
-                .await;
-        }
+        let range = range_of(&watch.key, &watch.range_end);
+        let room = match self
+            .objection_to(&watch)
+            .map_or_else(|| self.etcd.node.handle.sleepers().reserve(&range), Err)
+        {
+            Ok(room) => room,
+            Err(reason) => {
+                let (cancel_reason, response) = (reason.to_owned(), self.response(NO_WATCH, self.revision()));
+                return self
+                    .send(WatchResponse { created: true, canceled: true, cancel_reason, ..response })
+                    .await;
+            }
+        };
         let id = if watch.watch_id == 0 { self.new_id() } else { watch.watch_id };
-        let added =
-            self.feed.add(id, range_of(&watch.key, &watch.range_end), revision_of(watch.start_revision));
+        let added = self.feed.add(id, range, revision_of(watch.start_revision), watch.prev_kv, room);
         let revision = added.await.ok_or_else(errors::stopped)?;
         self.watches.insert(id, watch);
         self.send(WatchResponse { created: true, ..self.response(id, revision) }).await
@@ -126,8 +127,6 @@ impl Stream {
             Some("unknown or repeated filters")
         } else if watch.watch_id < 0 || watch.start_revision < 0 {
             Some("the id and the revision of a watch must not be negative")
-        } else if self.watches.len() >= MAX_WATCHES_PER_STREAM {
-            Some("the stream has as many watches as it may")
         } else {
             None
         }
@@ -154,22 +153,20 @@ impl Stream {
         let watch = &self.watches[&id];
         let mut events = Vec::new();
         for changed in batch.revisions {
-            events.extend(
-                changed.changes.into_iter().map(|change| event_of(change, changed.revision, watch.prev_kv)),
-            );
+            events.extend(changed.changes.into_iter().map(|change| event_of(change, changed.revision)));
+        }
+        if events.iter().map(prost::Message::encoded_len).sum::<usize>() > MAX_PREVIOUS_BYTES {
+            self.watches.remove(&id);
+            self.feed.remove(id);
+            let cancel_reason =
+                format!("with `prev_kv`, the events of a revision exceed {} MiB", MAX_PREVIOUS_BYTES >> 20);
+            return self
+                .send(WatchResponse { canceled: true, cancel_reason, ..self.response(id, self.revision()) })
+                .await;
         }
         events.retain(|event| !watch.filters.contains(&event.kind));
         if events.is_empty() {
             return Ok(());
-        }
-        if events.iter().map(prost::Message::encoded_len).sum::<usize>() > MAX_REPLY_MIB << 20 {
-            self.watches.remove(&id);
-            self.feed.remove(id);
-            let cancel_reason =
-                format!("with `prev_kv`, the events of a revision exceed {MAX_REPLY_MIB} MiB");
-            return self
-                .send(WatchResponse { canceled: true, cancel_reason, ..self.response(id, self.revision()) })
-                .await;
         }
         self.send(WatchResponse { events, ..self.response(id, batch.through) }).await
     }
@@ -202,8 +199,8 @@ fn has_begun(watch: &WatchCreateRequest, through: Revision) -> bool {
     revision_of(watch.start_revision).is_none_or(|start| start <= through.next())
 }
 
-fn event_of(Change { key, record, previous }: Change, revision: Revision, wants_previous: bool) -> Event {
-    let prev_kv = if wants_previous { previous.map(|record| key_value(key.clone(), &record)) } else { None };
+fn event_of(Change { key, record, previous }: Change, revision: Revision) -> Event {
+    let prev_kv = previous.map(|record| key_value(key.clone(), &record));
     let (kind, pair) = match record {
         Some(record) => (EventType::Put, key_value(key, &record)),
         None => (

@@ -1,16 +1,17 @@
 //! The sending side of the node loop's queue.
 
-use std::sync::mpsc::{SyncSender, TrySendError};
+use std::sync::mpsc::{Sender, SyncSender, TrySendError};
 use std::time::{Duration, Instant};
 
 use labrys_raft::{LogIndex, Message};
 use tokio::sync::{oneshot, watch};
 
 use super::NodeLoop;
+use super::apply_thread::ApplyInput;
 use crate::api::LeaderChange;
 use crate::client::AttemptError;
 use crate::client::logic::Reply;
-use crate::server::replica::{ClientRequest, SnapshotEvent};
+use crate::server::replica::{Applier, ApplyJob, ClientRequest, Progress, ReplicaOutput, SnapshotEvent};
 use crate::server::watches::Sleepers;
 
 /// Retry interval of [`NodeHandle::inspect`] while the queue is full.
@@ -24,6 +25,10 @@ pub(super) enum LoopInput {
     },
     Peer(Vec<Message>),
     Snapshot(SnapshotEvent),
+    Applied {
+        progress: Vec<Progress>,
+        replies: Vec<ReplicaOutput>,
+    },
     /// Runs a closure on the node loop, between two steps.
     Inspect(Box<dyn FnOnce(&mut NodeLoop) + Send>),
     Wake,
@@ -34,6 +39,7 @@ pub(super) enum LoopInput {
 #[derive(Clone)]
 pub struct NodeHandle {
     pub(super) queue: SyncSender<LoopInput>,
+    pub(super) applier: Sender<ApplyInput>,
     pub(super) sleepers: Sleepers,
     pub(super) applied: watch::Receiver<LogIndex>,
     pub(super) leadership: watch::Receiver<LeaderChange>,
@@ -100,7 +106,8 @@ impl NodeHandle {
     /// Waits for a durable snapshot of everything applied so far, and returns its index. Returns `None` if the node is
     /// shutting down.
     pub async fn take_snapshot(&self) -> Option<LogIndex> {
-        let wanted = self.inspect(|node| node.replica().request_snapshot()).await?;
+        let wanted = *self.applied.borrow();
+        self.applier.send(ApplyInput::Jobs(vec![ApplyJob::SaveThrough(wanted)])).ok()?;
         let mut durable = self.snapshot_index.clone();
         durable.wait_for(|index| *index >= wanted).await.ok().map(|index| *index)
     }
@@ -120,6 +127,21 @@ impl NodeHandle {
             }
             tokio::time::sleep(FULL_QUEUE_RETRY_INTERVAL).await;
         }
+    }
+
+    /// Like [`NodeHandle::inspect`], for the state machine.
+    pub(in crate::server) async fn inspect_state<T: Send + 'static>(
+        &self,
+        inspect: impl FnOnce(&Applier) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, receiver) = oneshot::channel();
+        let unless_cancelled = move |applier: &Applier| {
+            if !sender.is_closed() {
+                drop(sender.send(inspect(applier)));
+            }
+        };
+        self.applier.send(ApplyInput::Inspect(Box::new(unless_cancelled))).ok()?;
+        receiver.await.ok()
     }
 
     /// Reports the result of a snapshot job. Blocks while the queue is full.

@@ -5,6 +5,7 @@
 //!
 //! When the queue is full, client requests fail definitely and peer messages are dropped.
 
+mod apply_thread;
 mod handle;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -21,13 +22,14 @@ use super::clock::Clock;
 use super::disk_thread::DiskQueue;
 use super::failpoints::{self, Failpoints, Point, Reached};
 use super::links::Link;
-use super::replica::{Replica, ReplicaInput, ReplicaOutput, SnapshotJob};
+use super::replica::{Applier, Replica, ReplicaInput, ReplicaOutput, SnapshotJob};
 use super::run::Fatal;
 use super::watches::Sleepers;
 use crate::api::{LeaderChange, NodeStatus};
 use crate::client::logic::Reply;
 use crate::client::{AttemptError, Success};
 
+use apply_thread::{ApplyInput, ApplyThread};
 use handle::LoopInput;
 pub use handle::NodeHandle;
 
@@ -48,7 +50,7 @@ pub struct NodeLoop {
     persisted: Sequence,
     next_token: u64,
     waiting: HashMap<Token, oneshot::Sender<Reply>>,
-    sleepers: Sleepers,
+    applier: Sender<ApplyInput>,
     applied: watch::Sender<LogIndex>,
     leadership: watch::Sender<LeaderChange>,
     snapshot_index: watch::Sender<LogIndex>,
@@ -66,6 +68,8 @@ pub struct NodeParts {
     pub addresses: Addresses,
     pub connect: Connect,
     pub snapshots: Sender<SnapshotJob>,
+    /// Maximum pending requests, including those that are with the applier.
+    pub max_pending: usize,
     /// Maximum interval between ticks.
     pub tick_interval: Duration,
     /// With any defect enabled, an invariant violation is logged instead of fatal.
@@ -75,11 +79,25 @@ pub struct NodeParts {
     pub failpoints: Option<Arc<Failpoints>>,
 }
 
+impl Drop for NodeLoop {
+    fn drop(&mut self) {
+        let _ = self.applier.send(ApplyInput::Stop);
+    }
+}
+
 impl NodeLoop {
-    pub fn new(node: NodeParts) -> (NodeLoop, NodeHandle) {
+    pub fn new(node: NodeParts, applier: Applier) -> (NodeLoop, ApplyThread, NodeHandle) {
         let (sender, queue) = sync_channel(QUEUE_INPUTS);
         let status = node.replica.raft().status();
-        let sleepers = Sleepers::new(node.replica.machine().revision());
+        let sleepers = Sleepers::new(applier.machine().revision());
+        let (to_applier, jobs) = std::sync::mpsc::channel();
+        let apply_thread = ApplyThread {
+            applier,
+            queue: jobs,
+            node_loop: sender.clone(),
+            sleepers: sleepers.clone(),
+            clock: node.clock.clone(),
+        };
         let node_loop = NodeLoop {
             node,
             queue,
@@ -87,7 +105,7 @@ impl NodeLoop {
             persisted: Sequence(0),
             next_token: 1,
             waiting: HashMap::new(),
-            sleepers,
+            applier: to_applier.clone(),
             applied: watch::Sender::new(status.applied),
             leadership: watch::Sender::new(LeaderChange { term: status.term.0, leader: None }),
             snapshot_index: watch::Sender::new(status.snapshot),
@@ -97,12 +115,13 @@ impl NodeLoop {
         };
         let handle = NodeHandle {
             queue: sender,
-            sleepers: node_loop.sleepers.clone(),
+            applier: to_applier,
+            sleepers,
             applied: node_loop.applied.subscribe(),
             leadership: node_loop.leadership.subscribe(),
             snapshot_index: node_loop.snapshot_index.subscribe(),
         };
-        (node_loop, handle)
+        (node_loop, apply_thread, handle)
     }
 
     /// Runs until it is stopped or hits a fatal error.
@@ -144,8 +163,7 @@ impl NodeLoop {
             self.inputs[0] = ReplicaInput::Tick { now_ms: awake_ms.unwrap_or_else(|| self.now_ms()) };
             self.pass(Point::BeforeStep)?;
             self.node.replica.handle(self.inputs.drain(..), &mut self.outputs);
-            self.sleepers.lock().update(self.node.replica.machine());
-            let applied = self.node.replica.machine().applied();
+            let applied = self.node.replica.progress().applied;
             self.applied.send_if_modified(|index| std::mem::replace(index, applied) != applied);
             self.perform()?;
             // Publish the snapshot index only after the outputs that result from the snapshot, such as log compaction, have been issued.
@@ -175,6 +193,9 @@ impl NodeLoop {
                 let _ = client.send(Reply::failed(AttemptError::DeadlineExpired, detail));
             }
             LoopInput::Client { client, .. } if client.is_closed() => {}
+            LoopInput::Client { client, .. } if self.waiting.len() >= self.node.max_pending => {
+                let _ = client.send(Reply::failed(AttemptError::Overloaded, "too many requests are waiting"));
+            }
             LoopInput::Client { request, client, .. } => {
                 let token = Token(self.next_token);
                 self.next_token += 1;
@@ -184,6 +205,10 @@ impl NodeLoop {
             LoopInput::Peer(messages) => self.inputs.extend(messages.into_iter().map(ReplicaInput::Receive)),
             LoopInput::Inspect(inspect) => inspect(self),
             LoopInput::Snapshot(event) => self.inputs.push(ReplicaInput::Snapshot(event)),
+            LoopInput::Applied { progress, replies } => {
+                self.inputs.extend(progress.into_iter().map(ReplicaInput::Applied));
+                self.outputs.extend(replies);
+            }
             LoopInput::Wake => {}
             LoopInput::Stop => return true,
         }
@@ -204,9 +229,9 @@ impl NodeLoop {
         self.waiting.len()
     }
 
-    /// Returns the node's status, without the leader's address.
-    pub(super) fn status(&self, digest_at_index: Option<LogIndex>) -> NodeStatus {
-        let (replica, machine) = (&self.node.replica, self.node.replica.machine());
+    /// Returns the node's status, without the leader's address and `digest_at_index`.
+    pub(super) fn status(&self) -> NodeStatus {
+        let (replica, progress) = (&self.node.replica, self.node.replica.progress());
         let raft = replica.raft().status();
         NodeStatus {
             node: raft.id.0,
@@ -219,11 +244,11 @@ impl NodeLoop {
             commit_index: raft.commit.0,
             applied_index: raft.applied.0,
             snapshot_index: raft.snapshot.0,
-            digest: machine.digest(raft.applied).unwrap_or_default(),
-            digest_at_index: digest_at_index.and_then(|index| machine.digest(index)),
+            digest: progress.digest,
+            digest_at_index: None,
             uptime_ms: self.now_ms(),
             leader_changes: self.leader_changes.iter().copied().collect(),
-            key_count: machine.key_count() as u64,
+            key_count: progress.key_count as u64,
             membership: replica.raft().membership().clone(),
             membership_index: replica.raft().membership_index().0,
         }
@@ -274,10 +299,11 @@ impl NodeLoop {
 
     fn perform(&mut self) -> Result<(), Fatal> {
         let mut outputs = std::mem::take(&mut self.outputs);
-        let mut end = Ok(());
+        let (mut end, mut jobs) = (Ok(()), Vec::new());
         for output in outputs.drain(..) {
             match output {
                 ReplicaOutput::Persist(batch) => self.node.disk.push(batch),
+                ReplicaOutput::Apply(job) => jobs.push(job),
                 ReplicaOutput::CompactLog { up_to } => self.node.disk.compact(up_to),
                 // The snapshot thread exits early only on a failure, which it has reported.
                 ReplicaOutput::Snapshot(job) => drop(self.node.snapshots.send(job)),
@@ -331,6 +357,10 @@ impl NodeLoop {
                     }
                 }
             }
+        }
+        if !jobs.is_empty() {
+            // That thread exits early only on a failure, which it has reported.
+            let _ = self.applier.send(ApplyInput::Jobs(jobs));
         }
         self.outputs = outputs;
         end

@@ -5,7 +5,7 @@ use labrys_raft::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{SnapshotEvent, SnapshotJob};
+use super::{ApplyJob, Progress, SnapshotEvent, SnapshotJob};
 use crate::client::logic::Reply;
 use crate::machine::{Command, Query};
 
@@ -24,6 +24,8 @@ pub enum ReplicaInput {
     Persisted { sequence: Sequence },
     /// The result of a snapshot job.
     Snapshot(SnapshotEvent),
+    /// The result of an applier's job.
+    Applied(Progress),
 }
 
 /// A request from a client.
@@ -49,6 +51,8 @@ pub enum ReplicaOutput {
     CompactLog { up_to: LogIndex },
     /// Run the job in the background, in order with other jobs, then report [`ReplicaInput::Snapshot`].
     Snapshot(SnapshotJob),
+    /// Pass the job to [`super::Applier::handle`], in order with other such jobs.
+    Apply(ApplyJob),
     /// A received snapshot has replaced the state. For logging.
     SnapshotInstalled { index: LogIndex, length_bytes: u64 },
     /// Send the message.

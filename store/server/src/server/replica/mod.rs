@@ -1,10 +1,11 @@
 //! The Raft core joined with the state machine. Requests, messages and durability reports go in; disk batches, messages
 //! and replies come out. It uses no clock, disk, socket or thread, so the server and the simulator run the same code.
 //!
-//! The replica performs the [`labrys_raft::Effect`]s that need no I/O: it applies committed entries immediately, and replies to proposals
-//! and reads. Its caller must perform the outputs in order, and report [`ReplicaInput::Persisted`] only after a batch is durable.
+//! [`Replica`] has the core, and hands committed entries and reads to the [`Applier`], which has the state machine. The caller must
+//! perform the outputs in order, and report [`ReplicaInput::Persisted`] only after a batch is durable.
 
-mod applying;
+mod applier;
+mod backlog;
 mod defects;
 mod interface;
 mod snapshots;
@@ -14,16 +15,18 @@ mod tests;
 use std::collections::BTreeMap;
 
 use labrys_raft::{
-    ChangeRefusal, Config, Defect, Defects, Effect, Input, Node, Recovered, RefusalReason, Role, StartError,
-    Token,
+    ChangeRefusal, Config, Defect, Defects, Effect, Entry, Input, LogIndex, Node, Recovered, RefusalReason,
+    Role, Sequence, StartError, Token,
 };
 
 use super::log_clock::LogClock;
 use crate::client::logic::Reply;
 use crate::client::{AttemptError, Success};
-use crate::machine::{Body, Command, LeaseId, Machine, Operation, Query, Revision, Stamped, Step};
+use crate::machine::{Body, Command, LeaseId, Machine, Operation, Query, Stamped, Step};
 
-use applying::reply_of;
+pub use applier::{Applier, ApplyJob, Committed, Progress};
+use applier::{command_bytes, reply_of};
+use backlog::Backlog;
 use defects::early_reply;
 pub use interface::{ClientRequest, ReplicaInput, ReplicaOutput};
 use snapshots::Snapshots;
@@ -33,14 +36,20 @@ pub use snapshots::{SnapshotEvent, SnapshotJob, SnapshotPolicy};
 #[derive(Debug)]
 pub struct Replica {
     node: Node,
-    machine: Machine,
+    progress: Progress,
+    backlog: Backlog,
+    /// A durable batch that the core has not been told of.
+    persisted: Option<Sequence>,
+    max_data_bytes: u64,
     defects: Defects,
     /// The queries of the pending reads.
     reads: BTreeMap<Token, Query>,
     now_ms: u64,
     clock: LogClock,
-    /// The token of the tick command (see `propose_tick`) that has been proposed but not yet applied, if any.
+    /// The token of the tick command (see `propose_tick`) that has been proposed but not yet committed, if any.
     tick: Option<Token>,
+    /// The index of the last one that was committed.
+    tick_index: LogIndex,
     ticks: u64,
     effects: Vec<Effect>,
     inputs: Vec<Input>,
@@ -54,27 +63,31 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates a replica at time `now_ms`. `machine` must be restored from the snapshot in `recovered`, if there is
-    /// one.
+    /// Creates a replica at time `now_ms`. `applier` must have the state of the snapshot in `recovered`, if there is one.
     pub fn new(
         config: Config,
         recovered: Recovered,
-        machine: Machine,
-        policy: SnapshotPolicy,
+        applier: &Applier,
+        max_data_bytes: u64,
         now_ms: u64,
     ) -> Result<Replica, StartError> {
         let defects = config.defects;
-        let snapshots = Snapshots::new(policy, recovered.snapshot.as_ref());
+        let snapshots = Snapshots::new(recovered.snapshot.as_ref());
+        let progress = applier.progress();
         let mut clock = LogClock::default();
-        clock.applied(now_ms, machine.time_ms(), false);
+        clock.applied(now_ms, progress.time_ms, false);
         Ok(Replica {
             node: Node::new(config, recovered, now_ms)?,
-            machine,
+            progress,
+            backlog: Backlog::default(),
+            persisted: None,
+            max_data_bytes,
             defects,
             reads: BTreeMap::new(),
             now_ms,
             clock,
             tick: None,
+            tick_index: LogIndex(0),
             ticks: 0,
             effects: Vec::new(),
             inputs: Vec::new(),
@@ -98,7 +111,11 @@ impl Replica {
                     self.inputs.push(Input::Tick { now_ms });
                 }
                 ReplicaInput::Receive(message) => self.inputs.push(Input::Receive(message)),
-                ReplicaInput::Persisted { sequence } => self.inputs.push(Input::Persisted { sequence }),
+                ReplicaInput::Persisted { sequence } => {
+                    self.persisted = Some(sequence);
+                    self.report_persisted();
+                }
+                ReplicaInput::Applied(progress) => self.on_applied(progress, outputs),
                 ReplicaInput::Snapshot(event) => self.on_snapshot_event(event, outputs),
                 ReplicaInput::Request { token, request: ClientRequest::Change(change) } => {
                     self.inputs.push(Input::ChangeMembership { token, change });
@@ -124,18 +141,102 @@ impl Replica {
             }
         }
         self.propose_tick();
-        while !self.inputs.is_empty() {
-            let mut effects = std::mem::take(&mut self.effects);
-            self.node.step_all(self.inputs.drain(..), &mut effects);
-            for effect in effects.drain(..) {
-                self.perform(effect, outputs);
-            }
-            self.effects = effects;
-        }
+        self.step_core(outputs);
         for token in self.early.drain(..) {
             outputs.push(early_reply(token));
         }
-        self.take_snapshot_if_due(outputs);
+    }
+
+    /// Like [`Replica::handle`], but runs the applier's jobs at once, on this thread.
+    pub fn handle_with(
+        &mut self,
+        applier: &mut Applier,
+        mut inputs: Vec<ReplicaInput>,
+        outputs: &mut Vec<ReplicaOutput>,
+    ) {
+        while !inputs.is_empty() {
+            let start = outputs.len();
+            self.handle(inputs.drain(..), outputs);
+            for output in outputs.split_off(start) {
+                if let ReplicaOutput::Apply(job) = output {
+                    inputs.extend(applier.handle(job, self.now_ms, outputs).map(ReplicaInput::Applied));
+                } else {
+                    outputs.push(output);
+                }
+            }
+        }
+    }
+
+    fn step_core(&mut self, outputs: &mut Vec<ReplicaOutput>) {
+        let mut effects = std::mem::take(&mut self.effects);
+        self.node.step_all(self.inputs.drain(..), &mut effects);
+        for effect in effects.drain(..) {
+            self.perform(effect, outputs);
+        }
+        self.effects = effects;
+    }
+
+    fn report_persisted(&mut self) {
+        if !self.backlog.is_full()
+            && let Some(sequence) = self.persisted.take()
+        {
+            self.inputs.push(Input::Persisted { sequence });
+        }
+    }
+
+    fn apply(&mut self, entries: Vec<(Entry, Option<Token>)>, outputs: &mut Vec<ReplicaOutput>) {
+        let mut committed = Vec::with_capacity(entries.len());
+        for (entry, token) in self.snapshots.unless_delayed(entries) {
+            if token.is_some() && token == self.tick {
+                (self.tick, self.tick_index) = (None, entry.index);
+                self.overdue.clear();
+            }
+            self.backlog.add(entry.index, command_bytes(&entry));
+            committed.push(Committed {
+                entry,
+                token,
+                query: token.and_then(|token| self.reads.remove(&token)),
+            });
+        }
+        outputs.push(ReplicaOutput::Apply(ApplyJob::Entries(committed)));
+    }
+
+    fn on_applied(&mut self, progress: Progress, outputs: &mut Vec<ReplicaOutput>) {
+        if progress.applied > self.progress.applied {
+            self.optimistic = None;
+            self.clock.applied(self.now_ms, progress.time_ms, self.leads());
+            self.inputs.push(Input::Applied { index: progress.applied });
+            self.snapshots.drop_received_up_to(progress.applied);
+            self.backlog.applied(progress.applied);
+            self.report_persisted();
+        }
+        self.progress = progress;
+        if let Some(state) = self.progress.to_save.take() {
+            // The core must be at exactly this index, and a later input may advance it.
+            self.step_core(outputs);
+            outputs.push(match self.node.snapshot_point() {
+                Some(point) => ReplicaOutput::Snapshot(SnapshotJob::Take { point, state }),
+                None => ReplicaOutput::Apply(ApplyJob::Saved(None)),
+            });
+        }
+    }
+
+    /// Returns the leader's refusal of a write for which it has no room.
+    fn refuse_if_full(&self, operation: &Operation) -> Option<Reply> {
+        let (size, limit) = (self.progress.data_bytes, self.max_data_bytes);
+        let reply = if self.backlog.is_full() {
+            Reply::failed(AttemptError::Overloaded, "too many entries are waiting to be applied")
+        } else if size >= limit && operation.may_add_data() {
+            Reply::failed(
+                AttemptError::NoSpace,
+                format!(
+                    "the store has {size} bytes of data. Delete keys, or raise --max-data-bytes from {limit}"
+                ),
+            )
+        } else {
+            return None;
+        };
+        self.leads().then_some(reply)
     }
 
     fn leads(&self) -> bool {
@@ -143,6 +244,9 @@ impl Replica {
     }
 
     fn propose(&mut self, token: Token, mut command: Command, outputs: &mut Vec<ReplicaOutput>) {
+        if let Some(reply) = self.refuse_if_full(&command.operation) {
+            return outputs.push(ReplicaOutput::Answer { token, reply });
+        }
         if self.defects.has(Defect::CasEvaluatedAtPropose) && self.leads() {
             match self.evaluate_now(command.operation) {
                 Ok(operation) => command.operation = operation,
@@ -177,9 +281,9 @@ impl Replica {
     /// end even without client writes. At most one tick command is pending at a time.
     fn propose_tick(&mut self) {
         let stamp_ms = self.clock.stamp_ms(self.now_ms);
-        let due = self.machine.next_expiry().filter(|(expires_ms, _)| *expires_ms <= stamp_ms);
+        let due = self.progress.next_expiry.filter(|(expires_ms, _)| *expires_ms <= stamp_ms);
         let is_due = due.is_some() || !self.overdue.is_empty();
-        if !is_due || self.tick.is_some() || !self.leads() {
+        if !is_due || self.tick.is_some() || self.tick_index > self.progress.applied || !self.leads() {
             return;
         }
         if self.defects.has(Defect::LeaseRevokedByOldLeader) {
@@ -212,13 +316,7 @@ impl Replica {
             }
             Effect::ReadReady { token, valid_until_ms, .. } => {
                 if let Some(query) = self.reads.remove(&token) {
-                    let reply = Reply::Ok(Success::Read(self.machine.read(&query)));
-                    outputs.push(match valid_until_ms {
-                        None => ReplicaOutput::Answer { token, reply },
-                        Some(valid_until_ms) => {
-                            ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms }
-                        }
-                    });
+                    outputs.push(ReplicaOutput::Apply(ApplyJob::Read { token, query, valid_until_ms }));
                 }
             }
             Effect::TransferDone { token, leader } => {
@@ -245,30 +343,26 @@ impl Replica {
         }
     }
 
-    /// Returns the first revision of a watch: `requested` if it is given, and otherwise the revision after the current one.
-    pub fn watch_from(&self, requested: Option<Revision>) -> Revision {
-        match requested {
-            Some(revision) if !self.defects.has(Defect::WatchGapOnReconnect) => revision,
-            _ => self.machine.revision().next(),
-        }
-    }
-
     /// Returns this node's estimate of the log time.
     pub fn log_time_ms(&self) -> u64 {
         self.clock.stamp_ms(self.now_ms)
     }
 
-    /// Returns the state machine.
-    pub fn machine(&self) -> &Machine {
-        &self.machine
+    /// Returns what the [`Applier`] has last reported.
+    pub(crate) fn progress(&self) -> &Progress {
+        &self.progress
     }
 
     fn refusal(&self, reason: RefusalReason) -> Reply {
         let (error, detail) = match reason {
             RefusalReason::NotLeader { leader } => return Reply::NotLeader { leader, address: None },
             RefusalReason::ChangeRefused(refusal) => {
-                let is_transient =
-                    matches!(refusal, ChangeRefusal::Lags { .. } | ChangeRefusal::TermNotEstablished);
+                let is_transient = matches!(
+                    refusal,
+                    ChangeRefusal::Lags { .. }
+                        | ChangeRefusal::TermNotEstablished
+                        | ChangeRefusal::NoLiveMajority
+                );
                 let error = if is_transient { AttemptError::NotYet } else { AttemptError::Malformed };
                 return Reply::failed(error, refusal.to_string());
             }

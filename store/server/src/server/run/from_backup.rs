@@ -4,9 +4,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use labrys_raft::{Defects, LogIndex, SnapshotPoint, Term};
+use labrys_raft::Defects;
 
 use super::{ServerOptions, StartError};
+use crate::disk::RealDisk;
 use crate::server::data_dir::{self, DataDirError};
 use crate::snapshots::{SnapshotStore, backup};
 
@@ -21,29 +22,22 @@ pub fn create_from_backup(file: &Path, options: &ServerOptions) -> Result<(), St
     if directory.try_exists().map_err(failed)? {
         return Err(failed(io::Error::other("it exists. Move it away, or name a new one")).into());
     }
-    let (state, checksum) = File::open(file)
-        .and_then(backup::read)
-        .map_err(|source| StartError::Backup { file: file.to_owned(), source })?;
-    let derived = data_dir::cluster_of(&options.peers).wrapping_add(1 + u64::from(checksum));
-    let cluster = options.cluster_id.unwrap_or(derived);
-
     let mut partial = directory.components().as_path().as_os_str().to_owned();
     partial.push(".restoring");
     let partial = Path::new(&partial);
     if partial.exists() {
         fs::remove_dir_all(partial).map_err(failed)?;
     }
-    let opened = data_dir::open(partial, options.raft.id, &options.peers, Some(cluster))?;
-    let point = SnapshotPoint {
-        index: state.applied().max(LogIndex(1)),
-        term: Term(1),
-        membership: options.raft.initial.clone(),
-    };
-    SnapshotStore::open(Box::new(opened.disk), options.machine, Defects::NONE)?.take(
-        point,
-        &state,
-        &|| true,
-    )?;
+    let disk = Box::new(RealDisk::open(partial).map_err(failed)?);
+    let mut store = SnapshotStore::open(disk, options.machine, Defects::NONE)?;
+    let restored =
+        File::open(file).and_then(|file| backup::restore(file, &mut store, options.raft.initial.clone()));
+    let checksum = restored.map_err(|source| {
+        let _ = fs::remove_dir_all(partial);
+        StartError::Backup { file: file.to_owned(), source }
+    })?;
+    let derived = data_dir::cluster_of(&options.peers).wrapping_add(1 + u64::from(checksum));
+    data_dir::open(partial, options.raft.id, &options.peers, Some(options.cluster_id.unwrap_or(derived)))?;
     fs::rename(partial, directory).map_err(failed)?;
     Ok(File::open(directory.join("..")).and_then(|parent| parent.sync_all()).map_err(failed)?)
 }

@@ -43,6 +43,7 @@ use crate::api::etcd::services::watch_server::WatchServer;
 use crate::api::limits::MAX_MESSAGE_BYTES;
 use crate::api::node_server::NodeServer;
 use crate::client::transport::{Remote, chain};
+use crate::database::catch_failure;
 use crate::disk::RealDisk;
 
 pub use errors::{Fatal, StartError};
@@ -73,7 +74,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a node that serves on `listener`, on the current tokio runtime and three threads of its own.
+    /// Starts a node that serves on `listener`, on the current tokio runtime and four threads of its own.
     pub fn start(listener: std::net::TcpListener, options: &ServerOptions) -> Result<Server, StartError> {
         let clock = clock(options);
         let id = options.raft.id;
@@ -91,7 +92,7 @@ impl Server {
         let mut options = options.clone();
         options.set_initial_members(&identity.members);
         let snapshot_disk = RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
-        let Restored { wal, replica, store, entries } = restore(
+        let Restored { wal, replica, applier, store, entries } = restore(
             Box::new(real_disk.with_failpoints(failpoints.clone())),
             Box::new(snapshot_disk.with_failpoints(failpoints.clone())),
             &options,
@@ -111,7 +112,7 @@ impl Server {
         let addresses = Addresses::new(peers.collect());
         addresses.learn_members(replica.raft().membership());
         let (snapshots, jobs) = std::sync::mpsc::channel();
-        let (node_loop, handle) = NodeLoop::new(NodeParts {
+        let parts = NodeParts {
             id,
             replica,
             disk: Arc::clone(&disk),
@@ -122,7 +123,9 @@ impl Server {
             defects: options.raft.defects,
             clock: clock.clone(),
             failpoints: failpoints.clone(),
-        });
+            max_pending: options.raft.max_pending,
+        };
+        let (node_loop, apply_thread, handle) = NodeLoop::new(parts, applier);
         let mut threads = Vec::new();
         let (disk_queue, wake_handle) = (Arc::clone(&disk), handle.clone());
         threads.push(spawn("disk", fatal_sender.clone(), move || {
@@ -134,6 +137,10 @@ impl Server {
             let report = |event| event_handle.snapshot_event(event);
             let should_continue = || !is_ending.load(Ordering::Relaxed);
             snapshot_thread::run(id, store, &jobs, report, &should_continue).map_err(Fatal::from)
+        })?);
+        threads.push(spawn("apply", fatal_sender.clone(), move || {
+            apply_thread.run();
+            Ok(())
         })?);
         threads.push(spawn("node", fatal_sender.clone(), move || node_loop.run())?);
 
@@ -215,7 +222,7 @@ fn spawn(
     body: impl FnOnce() -> Result<(), Fatal> + Send + 'static,
 ) -> Result<JoinHandle<()>, StartError> {
     let run = move || {
-        let failure = match catch_unwind(AssertUnwindSafe(body)) {
+        let failure = match catch_unwind(AssertUnwindSafe(|| catch_failure(body)?)) {
             Ok(Ok(())) => return,
             Ok(Err(failure)) => failure,
             Err(_) => Fatal::Panicked { thread: name },

@@ -37,6 +37,8 @@ pub struct ServerOptions {
     pub metrics_listen: Option<String>,
     /// The limits of the state machine.
     pub machine: MachineOptions,
+    /// As leader, refuse to add data once there is this much.
+    pub max_data_bytes: u64,
     /// Size at which a new log segment is started.
     pub segment_bytes: u64,
     /// The snapshot thresholds.
@@ -72,7 +74,8 @@ impl ServerOptions {
             security: Security::default(),
             metrics_listen: None,
             machine: MachineOptions::default(),
-            segment_bytes: 64 * 1024 * 1024,
+            max_data_bytes: 8 << 30,
+            segment_bytes: 16 * 1024 * 1024,
             snapshots: SnapshotPolicy::default(),
         };
         options.with_initial_members(peers)

@@ -5,7 +5,7 @@ use tracing::warn;
 use super::{ServerOptions, StartError};
 use crate::disk::Disk;
 use crate::machine::Machine;
-use crate::server::replica::Replica;
+use crate::server::replica::{Applier, Replica};
 use crate::snapshots::SnapshotStore;
 use crate::wal::{Wal, WalOptions};
 
@@ -15,7 +15,9 @@ pub struct Restored {
     pub wal: Wal,
     /// The replica, at time 0 of its clock.
     pub replica: Replica,
-    /// The snapshot files.
+    /// The state machine.
+    pub applier: Applier,
+    /// The snapshots.
     pub store: SnapshotStore,
     /// Number of recovered log entries.
     pub entries: usize,
@@ -34,13 +36,9 @@ pub fn restore(
     for repair in &opened.repairs {
         warn!(event = "log_repaired", file = repair.file, offset = repair.offset, "{repair}");
     }
-    let mut store = SnapshotStore::open(snapshot_disk, options.machine, config.defects)?;
+    let store = SnapshotStore::open(snapshot_disk, options.machine, config.defects)?;
     let mut recovered = opened.recovered;
-    let found = store.find_newest(&recovered.entries)?;
-    for problem in &found.skipped {
-        warn!(event = "snapshot_passed_over", "{problem}");
-    }
-    let machine = match found.newest {
+    let machine = match store.newest()? {
         None => Machine::new(options.machine, config.defects),
         Some((snapshot, machine)) => {
             recovered.applied = snapshot.index();
@@ -49,6 +47,7 @@ pub fn restore(
         }
     };
     let entries = recovered.entries.len();
-    let replica = Replica::new(config, recovered, machine, options.snapshots, 0)?;
-    Ok(Restored { wal: opened.wal, replica, store, entries })
+    let applier = Applier::new(machine, options.snapshots, config.defects);
+    let replica = Replica::new(config, recovered, &applier, options.max_data_bytes, 0)?;
+    Ok(Restored { wal: opened.wal, replica, applier, store, entries })
 }

@@ -12,10 +12,14 @@ use super::*;
 use crate::machine::{Done, Found, MachineOptions, Reading, SessionId, StepResult, WriteId, Written};
 use crate::server::ServerOptions;
 
+mod limits;
 mod time;
 
 struct Cluster {
     replicas: Vec<Replica>,
+    appliers: Vec<Applier>,
+    /// The jobs of the nodes whose applier does not run.
+    stalled: BTreeMap<usize, Vec<ApplyJob>>,
     now_ms: u64,
     /// The offset of each node's clock.
     ahead_ms: [u64; 3],
@@ -30,8 +34,8 @@ fn members() -> Membership {
     Membership::of_voters([NodeId(1), NodeId(2), NodeId(3)])
 }
 
-fn replica(id: u64, initial: Membership, defects: Defects) -> Replica {
-    let ServerOptions { raft, machine, snapshots, .. } =
+fn replica(id: u64, initial: Membership, defects: Defects) -> (Replica, Applier) {
+    let ServerOptions { raft, machine, snapshots, max_data_bytes, .. } =
         ServerOptions::new(id, BTreeMap::new(), PathBuf::new());
     let config = Config {
         initial,
@@ -43,14 +47,17 @@ fn replica(id: u64, initial: Membership, defects: Defects) -> Replica {
         defects,
         ..raft
     };
-    Replica::new(config, Recovered::default(), Machine::new(machine, defects), snapshots, 0).unwrap()
+    let applier = Applier::new(Machine::new(machine, defects), snapshots, defects);
+    (Replica::new(config, Recovered::default(), &applier, max_data_bytes, 0).unwrap(), applier)
 }
 
 impl Cluster {
     fn new(defects: Defects) -> Cluster {
-        let replicas = (1..=3).map(|id| replica(id, members(), defects)).collect();
+        let (replicas, appliers) = (1..=3).map(|id| replica(id, members(), defects)).collect();
         Cluster {
             replicas,
+            appliers,
+            stalled: BTreeMap::new(),
             now_ms: 0,
             ahead_ms: [0; 3],
             paused: None,
@@ -64,7 +71,11 @@ impl Cluster {
         let mut waiting = vec![(position, inputs)];
         while let Some((position, inputs)) = waiting.pop() {
             let mut outputs = Vec::new();
-            self.replicas[position].handle(inputs, &mut outputs);
+            if self.stalled.contains_key(&position) {
+                self.replicas[position].handle(inputs, &mut outputs);
+            } else {
+                self.replicas[position].handle_with(&mut self.appliers[position], inputs, &mut outputs);
+            }
             for output in outputs {
                 match output {
                     ReplicaOutput::Persist(batch) => {
@@ -73,6 +84,7 @@ impl Cluster {
                             (position, vec![ReplicaInput::Persisted { sequence: batch.sequence }]),
                         );
                     }
+                    ReplicaOutput::Apply(job) => self.stalled.get_mut(&position).unwrap().push(job),
                     ReplicaOutput::Send(message) => {
                         if !self.cut.contains(&message.from) && !self.cut.contains(&message.to) {
                             let to = usize::try_from(message.to.0).unwrap() - 1;
@@ -123,7 +135,7 @@ impl Cluster {
 
     /// Returns each replica's applied index and digest.
     fn digests(&self) -> Vec<(LogIndex, Option<u64>)> {
-        let machines = self.replicas.iter().map(Replica::machine);
+        let machines = self.appliers.iter().map(Applier::machine);
         machines.map(|machine| (machine.applied(), machine.digest(machine.applied()))).collect()
     }
 
@@ -301,11 +313,12 @@ fn received(entries: u64) -> SnapshotEvent {
 /// Two successive leaders each sent a snapshot, and both become durable before the replica's next step.
 #[test]
 fn two_snapshots_in_one_batch_are_both_installed() {
-    let mut replica = replica(1, members(), Defects::NONE);
+    let (mut replica, mut applier) = replica(1, members(), Defects::NONE);
     let mut outputs = Vec::new();
     let tick = ReplicaInput::Tick { now_ms: 1 };
-    replica.handle(
-        [tick, ReplicaInput::Snapshot(received(5)), ReplicaInput::Snapshot(received(8))],
+    replica.handle_with(
+        &mut applier,
+        vec![tick, ReplicaInput::Snapshot(received(5)), ReplicaInput::Snapshot(received(8))],
         &mut outputs,
     );
     let installed = outputs.iter().filter_map(|output| match output {
@@ -313,7 +326,7 @@ fn two_snapshots_in_one_batch_are_both_installed() {
         _ => None,
     });
     assert_eq!(installed.collect::<Vec<_>>(), [5, 8]);
-    assert_eq!((replica.raft().status().applied, replica.machine().applied()), (LogIndex(8), LogIndex(8)));
+    assert_eq!((replica.raft().status().applied, applier.machine().applied()), (LogIndex(8), LogIndex(8)));
 }
 
 fn takes_snapshot(outputs: &[ReplicaOutput]) -> bool {
@@ -323,7 +336,7 @@ fn takes_snapshot(outputs: &[ReplicaOutput]) -> bool {
 /// A joining node cannot take a snapshot until it has applied a configuration.
 #[test]
 fn requested_snapshot_is_deferred_until_it_is_possible() {
-    let mut replica = replica(4, Membership::default(), Defects::NONE);
+    let (mut replica, mut applier) = replica(4, Membership::default(), Defects::NONE);
     let mut append = |index: u64, payload| {
         let body = MessageBody::Append {
             prev_index: LogIndex(index - 1),
@@ -334,27 +347,24 @@ fn requested_snapshot_is_deferred_until_it_is_possible() {
         };
         let message = Message { from: NodeId(1), to: NodeId(4), term: Term(1), body };
         let mut outputs = Vec::new();
-        replica.handle([ReplicaInput::Tick { now_ms: 1 }, ReplicaInput::Receive(message)], &mut outputs);
+        replica.handle_with(
+            &mut applier,
+            vec![ReplicaInput::Tick { now_ms: 1 }, ReplicaInput::Receive(message)],
+            &mut outputs,
+        );
         let persisted = outputs.iter().rev().find_map(|output| match output {
             ReplicaOutput::Persist(batch) => Some(ReplicaInput::Persisted { sequence: batch.sequence }),
             _ => None,
         });
-        replica.handle(persisted, &mut outputs);
-        (replica.request_snapshot(), takes_snapshot(&outputs))
+        let applied = applier.machine().applied();
+        let was_taken = takes_snapshot(&outputs);
+        let progress =
+            applier.handle(ApplyJob::SaveThrough(applied), 1, &mut outputs).map(ReplicaInput::Applied);
+        replica.handle_with(&mut applier, persisted.into_iter().chain(progress).collect(), &mut outputs);
+        assert_eq!(takes_snapshot(&outputs), was_taken);
+        (applied, was_taken)
     };
     let grown = Membership::of_voters([NodeId(1), NodeId(4)]);
     assert_eq!(append(1, Payload::Noop), (LogIndex(1), false));
     assert_eq!(append(2, Payload::Membership(Box::new(grown))), (LogIndex(2), true));
-}
-
-#[test]
-fn unreadable_local_snapshot_is_replaced_once_there_is_newer_state() {
-    let mut cluster = Cluster::new(Defects::NONE);
-    let leader = cluster.leader();
-    let mut outputs = Vec::new();
-    cluster.replicas[leader].handle([ReplicaInput::Tick { now_ms: cluster.now_ms }], &mut outputs);
-    assert!(!takes_snapshot(&outputs), "no snapshot is due");
-    let damaged = SnapshotEvent::Other(Input::SnapshotUnreadable { index: LogIndex(1) });
-    cluster.replicas[leader].handle([ReplicaInput::Snapshot(damaged)], &mut outputs);
-    assert!(takes_snapshot(&outputs), "{outputs:?}");
 }

@@ -34,7 +34,7 @@ impl Cluster {
 
     /// Counts the replicas that have `lease`, which must be the only lease.
     fn holders(&self, lease: LeaseId) -> usize {
-        let has = |replica: &&Replica| replica.machine.next_expiry().is_some_and(|(_, first)| first == lease);
+        let has = |replica: &&Replica| replica.progress.next_expiry.is_some_and(|(_, first)| first == lease);
         self.replicas.iter().filter(has).count()
     }
 }

@@ -8,11 +8,16 @@
 //! A process crash is different: the page cache survives it. The next process reads everything that was written,
 //! although the unsynced part is still not durable. This catches programs that assume that readable data is durable.
 
+mod pages;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::Disk;
+use super::{Disk, PageFile};
+use pages::{Overwrites, SimulatedPages};
 
 /// The error of an injected disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,12 +55,17 @@ struct FileContent {
     dropped: Option<(usize, usize)>,
     /// Start of the data that the last sync made durable; `None` before the first sync.
     last_sync_from: Option<usize>,
+    /// Set for a [`PageFile`].
+    overwrites: Option<Overwrites>,
 }
 
 impl FileContent {
     /// Returns the *settled* length: the length that was already durable before the last sync. Returns 0 for a file that was just
     /// truncated, because its new end may fall within the data of any earlier sync.
     fn settled(&self) -> usize {
+        if self.overwrites.is_some() {
+            return self.durable.len();
+        }
         let common_prefix = if self.durable.len() > self.common_prefix { 0 } else { self.common_prefix };
         self.last_sync_from.map_or(common_prefix, |from| from.min(common_prefix))
     }
@@ -93,6 +103,8 @@ impl FileContent {
 #[derive(Clone, Debug)]
 pub struct Corrupted {
     file: FileId,
+    /// How many overwrites of the file came before.
+    overwrites: usize,
     volatile: Option<Damage>,
     durable: Option<Damage>,
 }
@@ -285,7 +297,8 @@ impl SimulatedDisk {
         }
         state.volatile_names = state.durable_names.clone();
         for file in state.files.values_mut() {
-            let surviving = tear(file, choose);
+            let surviving =
+                if file.overwrites.is_some() { pages::tear(file, choose) } else { tear(file, choose) };
             file.settle(surviving);
         }
         state.drop_unlinked();
@@ -355,7 +368,8 @@ impl SimulatedDisk {
         let (volatile, durable) = (damage(&mut file.volatile), damage(&mut file.durable));
         file.common_prefix = file.common_prefix.min(file.volatile.len()).min(file.durable.len());
         let is_any = volatile.is_some() || durable.is_some();
-        is_any.then_some(Corrupted { file: id, volatile, durable })
+        let overwrites = file.overwrites.as_ref().map_or(0, Overwrites::count);
+        is_any.then_some(Corrupted { file: id, overwrites, volatile, durable })
     }
 
     /// Undoes a corruption, unless its bytes have since been overwritten.
@@ -365,8 +379,10 @@ impl SimulatedDisk {
         for (view, damage) in
             [(&mut file.volatile, &corrupted.volatile), (&mut file.durable, &corrupted.durable)]
         {
-            if let Some(damage) = damage {
-                damage.repair(view);
+            match (damage, &file.overwrites) {
+                (Some(damage), Some(overwrites)) => overwrites.repair(damage, corrupted.overwrites, view),
+                (Some(damage), None) => damage.repair(view),
+                (None, _) => {}
             }
         }
     }
@@ -471,6 +487,9 @@ impl Disk for SimulatedDisk {
         state.sync_count += 1;
         let failure = state.fail_next_sync.take();
         let file = state.file(name)?;
+        if file.overwrites.is_some() {
+            return pages::sync(file, failure);
+        }
         if let Some(kind) = failure {
             let from = file.dropped.map_or(file.common_prefix, |(from, _)| from);
             file.dropped = Some((from, file.volatile.len()));
@@ -480,19 +499,9 @@ impl Disk for SimulatedDisk {
         Ok(())
     }
 
-    fn length(&self, name: &str) -> io::Result<u64> {
-        Ok(self.state().file(name)?.volatile.len() as u64)
-    }
-
-    fn read_range(&self, name: &str, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-        let mut state = self.state();
-        let content = &state.file(name)?.volatile;
-        let range = |start: u64, length: u64| {
-            let start = usize::try_from(start).ok()?;
-            content.get(start..start.checked_add(usize::try_from(length).ok()?)?)
-        };
-        let found = range(offset, length).ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        Ok(found.to_vec())
+    fn open_pages(&self, name: &str) -> io::Result<Box<dyn PageFile>> {
+        self.state().file(name)?.overwrites.get_or_insert_default();
+        Ok(Box::new(SimulatedPages { disk: self.clone(), name: name.to_owned() }))
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
@@ -523,168 +532,5 @@ impl Disk for SimulatedDisk {
         state.unsynced_changes.clear();
         state.drop_unlinked();
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns a disk with a durable, empty file `a`.
-    fn with_file() -> SimulatedDisk {
-        let mut disk = SimulatedDisk::new();
-        disk.create("a").unwrap();
-        disk.sync_directory().unwrap();
-        disk
-    }
-
-    #[test]
-    fn power_loss_loses_only_unsynced_data() {
-        let mut disk = with_file();
-        disk.append("a", b"safe").unwrap();
-        disk.sync("a").unwrap();
-        disk.sync_directory().unwrap();
-        disk.append("a", b"lost").unwrap();
-        disk.create("b").unwrap();
-        disk.sync("b").unwrap();
-        disk.lose_power(&mut |_| 0);
-        assert_eq!(disk.read("a").unwrap(), b"safe");
-        assert_eq!(disk.list().unwrap(), ["a"], "the name `b` was not made durable");
-    }
-
-    #[test]
-    fn data_of_the_last_sync_is_not_settled() {
-        let mut disk = with_file();
-        let settled = |disk: &SimulatedDisk| disk.settled_files()[0].1;
-        disk.append("a", &[1; 100]).unwrap();
-        assert_eq!(settled(&disk), 0);
-        disk.sync("a").unwrap();
-        assert_eq!(settled(&disk), 0);
-        (0..3).for_each(|_| disk.append("a", &[1; 100]).unwrap());
-        disk.sync("a").unwrap();
-        disk.sync("a").unwrap();
-        assert_eq!(settled(&disk), 100, "a sync without new data does not count");
-        disk.lose_power(&mut |_| 0);
-        assert_eq!(settled(&disk), 100);
-        disk.append("a", &[1; 100]).unwrap();
-        disk.sync("a").unwrap();
-        assert_eq!(settled(&disk), 400);
-        disk.append("a", &[1; 100]).unwrap();
-        disk.lose_power(&mut |limit| limit);
-        assert_eq!(
-            (settled(&disk), disk.length("a").unwrap()),
-            (400, 600),
-            "data that survived was never synced"
-        );
-        disk.truncate("a", 500).unwrap();
-        assert_eq!(settled(&disk), 0, "the new end may be in the last sync");
-        disk.sync("a").unwrap();
-        assert_eq!(settled(&disk), 0);
-        disk.append("a", &[1; 100]).unwrap();
-        disk.sync("a").unwrap();
-        assert_eq!(settled(&disk), 500);
-    }
-
-    #[test]
-    fn corrupted_bytes_are_restored_unless_they_were_overwritten() {
-        let content: Vec<u8> = (0..200).collect();
-        let corrupted = |corrupt: fn(&mut Vec<u8>)| {
-            let mut disk = with_file();
-            disk.append("a", &content).unwrap();
-            disk.sync("a").unwrap();
-            let corrupted = disk.corrupt("a", corrupt).unwrap();
-            disk.lose_power(&mut |_| 0);
-            assert_ne!(disk.read("a").unwrap(), content, "the corruption survives a power loss");
-            (disk, corrupted)
-        };
-        let corruptions: [fn(&mut Vec<u8>); 3] =
-            [|bytes| bytes[7] ^= 4, |bytes| bytes.swap(3, 150), |bytes| bytes.truncate(9)];
-        for corrupt in corruptions {
-            let (disk, found) = corrupted(corrupt);
-            disk.repair(&found);
-            assert_eq!(disk.read("a").unwrap(), content);
-            disk.lose_power(&mut |_| 0);
-            assert_eq!(disk.read("a").unwrap(), content, "the repair survives a power loss");
-            let (mut disk, found) = corrupted(corrupt);
-            disk.truncate("a", 0).unwrap();
-            disk.append("a", &[9; 50]).unwrap();
-            disk.repair(&found);
-            assert_eq!(disk.read("a").unwrap(), [9; 50]);
-        }
-        let (disk, first) = corrupted(|bytes| bytes.swap(3, 150));
-        let other = |corrupt: fn(&mut Vec<u8>)| disk.corrupt("a", corrupt).unwrap();
-        assert!(
-            first.overlaps(&other(|bytes| bytes[9] ^= 1))
-                && first.overlaps(&other(|bytes| bytes.truncate(100)))
-        );
-        assert!(!first.overlaps(&other(|bytes| bytes[2] ^= 1)));
-        let (disk, _) = corrupted(|bytes| bytes[0] = 1);
-        assert!(disk.corrupt("a", |_| {}).is_none() && disk.corrupt("b", |bytes| bytes[0] = 2).is_none());
-    }
-
-    #[test]
-    fn power_loss_may_keep_a_later_block_and_lose_an_earlier_one() {
-        let mut disk = with_file();
-        disk.append("a", &[7; 2 * BLOCK_BYTES]).unwrap();
-        let mut choices = [0, 2 * BLOCK_BYTES as u64, 0, 1].into_iter();
-        disk.lose_power(&mut |_| choices.next().unwrap());
-        let surviving = disk.read("a").unwrap();
-        assert!(surviving[..BLOCK_BYTES].iter().all(|byte| *byte == 0));
-        assert!(surviving[BLOCK_BYTES..].iter().all(|byte| *byte == 7));
-    }
-
-    #[test]
-    fn a_killed_process_loses_nothing_and_makes_nothing_durable() {
-        let mut disk = with_file();
-        disk.kill_process_after(2);
-        disk.append("a", b"whole").unwrap();
-        disk.create("b").unwrap();
-        assert!(disk.append("a", b"half").is_err());
-        assert!(disk.append("a", b"none").is_err() && disk.sync("a").is_err() && disk.remove("a").is_err());
-        assert!(disk.start_process(), "the previous process crashed");
-        assert_eq!(disk.read("a").unwrap(), b"wholeha");
-        assert_eq!(disk.list().unwrap(), ["a", "b"]);
-        disk.lose_power(&mut |_| 0);
-        assert_eq!((disk.read("a").unwrap(), disk.list().unwrap()), (vec![], vec!["a".to_owned()]));
-    }
-
-    #[test]
-    fn injected_failures_have_the_requested_error() {
-        let mut disk = with_file();
-        disk.fail_appends(FailureKind::NoSpace);
-        assert_eq!(disk.append("a", b"1234").unwrap_err().kind(), io::ErrorKind::StorageFull);
-        disk.fail_syncs(FailureKind::InputOutput);
-        assert_eq!(disk.sync("a").unwrap_err().raw_os_error(), Some(5));
-    }
-
-    #[test]
-    fn retrying_a_failed_sync_does_not_write_the_dropped_data() {
-        let mut disk = with_file();
-        disk.append("a", b"safe").unwrap();
-        disk.sync("a").unwrap();
-        disk.append("a", b"lost").unwrap();
-        disk.fail_next_sync(FailureKind::InputOutput);
-        assert!(disk.sync("a").is_err());
-        disk.append("a", b"more").unwrap();
-        disk.sync("a").unwrap();
-        assert_eq!(disk.read("a").unwrap(), b"safelostmore", "the page cache still has the dropped data");
-        disk.lose_power(&mut |limit| limit);
-        assert_eq!(disk.read("a").unwrap(), b"safe\0\0\0\0more");
-        disk.truncate("a", 2).unwrap();
-        disk.append("a", b"lost").unwrap();
-        disk.fail_next_sync(FailureKind::InputOutput);
-        assert!(disk.sync("a").is_err());
-        disk.sync("a").unwrap();
-        disk.lose_power(&mut |limit| limit);
-        assert_eq!(disk.read("a").unwrap(), b"sa\0\0\0\0", "the same holds after a truncation");
-    }
-
-    #[test]
-    fn read_range_fails_beyond_the_end() {
-        let mut disk = with_file();
-        disk.append("a", b"0123456789").unwrap();
-        assert_eq!(disk.length("a").unwrap(), 10);
-        assert_eq!(disk.read_range("a", 3, 4).unwrap(), b"3456");
-        assert!(disk.read_range("a", 7, 4).is_err() && disk.read_range("a", u64::MAX, 2).is_err());
     }
 }

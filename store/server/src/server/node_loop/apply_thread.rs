@@ -1,0 +1,47 @@
+//! The thread of the [`Applier`].
+//!
+//! Its queue needs no limit of its own: the core limits the entries, the node loop the reads, and each inspection has a waiting call.
+
+use std::sync::mpsc::{Receiver, SyncSender};
+
+use super::handle::LoopInput;
+use crate::server::clock::Clock;
+use crate::server::replica::{Applier, ApplyJob};
+use crate::server::watches::Sleepers;
+
+pub(super) enum ApplyInput {
+    /// Those of one step of the node loop.
+    Jobs(Vec<ApplyJob>),
+    Inspect(Box<dyn FnOnce(&Applier) + Send>),
+    Stop,
+}
+
+pub struct ApplyThread {
+    pub(super) applier: Applier,
+    pub(super) queue: Receiver<ApplyInput>,
+    pub(super) node_loop: SyncSender<LoopInput>,
+    pub(super) sleepers: Sleepers,
+    pub(super) clock: Clock,
+}
+
+impl ApplyThread {
+    /// Runs until the node loop ends.
+    pub fn run(mut self) {
+        loop {
+            match self.queue.recv() {
+                Ok(ApplyInput::Jobs(jobs)) => self.run_jobs(jobs),
+                Ok(ApplyInput::Inspect(inspect)) => inspect(&self.applier),
+                Ok(ApplyInput::Stop) | Err(_) => return,
+            }
+        }
+    }
+
+    fn run_jobs(&mut self, jobs: Vec<ApplyJob>) {
+        let (now_ms, mut replies) = (self.clock.elapsed_ms(), Vec::new());
+        let progress =
+            jobs.into_iter().filter_map(|job| self.applier.handle(job, now_ms, &mut replies)).collect();
+        self.sleepers.lock().update(self.applier.machine());
+        // If the node loop has ended, `Stop` is in the queue.
+        let _ = self.node_loop.send(LoopInput::Applied { progress, replies });
+    }
+}
