@@ -259,7 +259,7 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         for (name, file) in [("go-build", RERUN_GO_TESTS), (".gradle", RERUN_GRADLE_TESTS)] {
             // A cache may appear at two paths, of which only one has the usual name.
             if config.caches.iter().any(|(path, other)| other == real && path.ends_with(name)) {
-                add_file(&Path::new(&layers).join("changes"), file)?;
+                add_file(&Path::new(&layers).join("lower"), &Path::new(&layers).join("changes"), file)?;
             }
         }
         // Without its cache, a build only takes longer.
@@ -282,9 +282,15 @@ const RERUN_GRADLE_TESTS: (&str, &str) = (
     "allprojects { tasks.withType(AbstractTestTask) { outputs.upToDateWhen { false }; outputs.cacheIf { false } } }\n",
 );
 
-fn add_file(directory: &Path, (name, content): (&str, &str)) -> io::Result<()> {
-    let file = directory.join(name);
+/// Adds a file to the upper layer of an overlay.
+fn add_file(lower: &Path, upper: &Path, (name, content): (&str, &str)) -> io::Result<()> {
+    let (file, mut covered) = (upper.join(name), lower.join(name));
     std::fs::create_dir_all(file.with_file_name(""))?;
+    // The new directory would hide a link of its name.
+    covered.pop();
+    if covered != lower && covered.is_symlink() && covered.is_dir() {
+        copy_tree(&covered.canonicalize()?, &file.with_file_name(""))?;
+    }
     std::fs::write(file, content)
 }
 
@@ -328,7 +334,7 @@ fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
         std::fs::copy(Path::new(places::HERE).join(name), copy)?;
     }
     for home in gradle_homes(places::HERE.as_ref()) {
-        add_file(&Path::new(&upper).join(home), RERUN_GRADLE_TESTS)?;
+        add_file(&Path::new(places::HERE).join(&home), &Path::new(&upper).join(home), RERUN_GRADLE_TESTS)?;
     }
     for name in config.hidden.iter().filter_map(|directory| directory.strip_prefix(here).ok()) {
         // A directory of the overlay would cover a link of the same name.

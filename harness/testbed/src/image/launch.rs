@@ -62,6 +62,14 @@ fn with_output_directory(mut container: Container) -> Container {
         container.mounts.extend(Path::new(&path).is_dir().then(|| Mount::in_place(&path, true)));
         container.environment.insert(name.to_owned(), path);
     }
+    // These keep test runners from repeating a cached result. `GODEBUG` is a list.
+    for name in ["GODEBUG", "NX_SKIP_NX_CACHE", "TURBO_FORCE"] {
+        let Ok(mut value) = std::env::var(name) else { continue };
+        if let ("GODEBUG", Some(own)) = (name, container.environment.get(name)) {
+            value = format!("{own},{value}");
+        }
+        container.environment.insert(name.to_owned(), value);
+    }
     container
 }
 

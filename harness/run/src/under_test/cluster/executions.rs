@@ -45,12 +45,6 @@ if (process.env.NODE_TEST_CONTEXT && !process.env.LABRYS_CRASH_REPORT) {
 /// The variables that make Nx and Turborepo run tasks whose results they have cached.
 const RERUN_TASKS: [&str; 2] = ["NX_SKIP_NX_CACHE", "TURBO_FORCE"];
 
-/// What a tool prints if it takes a test's result from its cache, and the option that prevents that. No variable does.
-const CACHED_PASSES: [(&str, &str); 2] = [
-    ("(cached) PASSED", "Bazel the option --nocache_test_results"),
-    (":test FROM-CACHE", "Gradle the option --rerun-tasks"),
-];
-
 /// A directory that may have commands.
 pub(crate) struct Place {
     /// See [`Execution::node`].
@@ -190,6 +184,7 @@ impl Cluster {
         // In the sandbox every user is root, and Java takes the home directory from /etc/passwd.
         if places::is_in_sandbox()
             && let Ok(home) = std::env::var("HOME")
+            && Path::new(&home).join(".gradle/init.d/labrys.gradle").exists()
         {
             environment.insert(0, ("GRADLE_USER_HOME".to_owned(), format!("{home}/.gradle")));
         }
@@ -307,10 +302,23 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
     Ok((NAME.to_owned(), settings.join(",")))
 }
 
-/// Refuses a command whose output shows one of the [`CACHED_PASSES`].
+/// Refuses a command if Bazel or Gradle says that a test's result is from its cache. No variable prevents that, and their reports do
+/// not show it. So this reads text for people, but it never gives a verdict.
 fn refuse_cached_pass(output: &str) -> Result<()> {
-    if let Some((sign, remedy)) = CACHED_PASSES.iter().find(|(sign, _)| output.contains(sign)) {
-        bail!(invalid("command", format!("it printed `{sign}`, so a test did not run. Give {remedy}")));
+    for line in output.lines() {
+        let task = line.strip_suffix(" FROM-CACHE").and_then(|path| path.rsplit(':').next());
+        let is_test = |task: &str| (task == "test" || task.ends_with("Test")) && !task.starts_with("compile");
+        let remedy = if line.contains("(cached) PASSED") {
+            "Bazel the option --nocache_test_results"
+        } else if task.is_some_and(is_test) && !line.contains(":buildSrc:") {
+            "Gradle the option --rerun-tasks"
+        } else {
+            continue;
+        };
+        bail!(invalid(
+            "command",
+            format!("it printed `{}`, so a test did not run. Give {remedy}", line.escape_debug())
+        ));
     }
     Ok(())
 }
