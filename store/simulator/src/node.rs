@@ -21,6 +21,10 @@ use labrys_store::wal::Wal;
 use crate::clock::NodeClock;
 use crate::world::address_of;
 
+/// An applier that lags also stalls now and then, for longer than the default election timeout.
+const APPLIER_STALL_MS: u64 = 400;
+const APPLIER_PERIOD_MS: u64 = 5_000;
+
 pub struct SimulatedNode {
     pub name: String,
     /// The disk, which outlives processes.
@@ -186,7 +190,8 @@ impl SimulatedNode {
             if !self.applier_lags {
                 return replica.handle_with(applier, inputs, &mut outputs);
             }
-            for job in unapplied.drain(..) {
+            let is_stalled = now_ms % APPLIER_PERIOD_MS >= APPLIER_PERIOD_MS - APPLIER_STALL_MS;
+            for job in if is_stalled { Vec::new() } else { std::mem::take(unapplied) } {
                 inputs.extend(applier.handle(job, now_ms, &mut outputs).map(ReplicaInput::Applied));
             }
             replica.handle(inputs, &mut outputs);

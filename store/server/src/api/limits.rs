@@ -10,6 +10,7 @@ use crate::client::AttemptError;
 use crate::client::logic::Reply;
 use crate::client::transport::Remote;
 use crate::machine::{Operation, RECORD_BYTES};
+use crate::percolator::shard;
 use crate::security::Security;
 use crate::server::ClientRequest;
 
@@ -76,7 +77,13 @@ pub fn check(request: &ClientRequest) -> Result<(), Reply> {
         },
         _ => 1,
     };
-    let bytes = postcard::experimental::serialized_size(request).unwrap_or(usize::MAX);
+    let mut bytes = postcard::experimental::serialized_size(request).unwrap_or(usize::MAX);
+    // Each lock has a copy of the primary key.
+    if let ClientRequest::Write(command) = request
+        && let Operation::Shard(shard::Command::Prewrite { primary, writes, .. }) = &command.operation
+    {
+        bytes = bytes.max(primary.len() * writes.len());
+    }
     if items > MAX_ITEMS || bytes > MAX_REQUEST_BYTES {
         let detail = format!(
             "request too large: {bytes} bytes and {items} items in a list; the limits are {MAX_REQUEST_BYTES} and {MAX_ITEMS}"

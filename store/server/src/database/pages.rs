@@ -56,7 +56,7 @@ pub(super) struct Pages {
     disk: SharedDisk,
     defects: Defects,
     file: Box<dyn PageFile>,
-    /// Never held during I/O, so that reads do not wait for a sync.
+    /// Never held during I/O, so that a read of a page does not wait for a sync.
     manifest: Mutex<Manifest>,
     writing: Mutex<Writing>,
     /// The first error, after which every call fails.

@@ -56,6 +56,13 @@ impl Rows {
             self.unsaved_bytes -= memory_bytes(&key, &old);
         }
         let (Some(base), None) = (&self.base, self.removed_around(&key)) else { return };
+        // Looking for a large value would read it. Only a backup scans them, so their runs need not touch.
+        if key[0] == super::id::VALUES {
+            let end = Bytes::from([&key[..], &[0]].concat());
+            self.unsaved_bytes += memory_bytes(&key, &end);
+            self.removed.insert(key, end);
+            return;
+        }
         let end = end_of_table(&key);
         let mut stored = base.range(&key, &end);
         if stored.next().is_none_or(|(first, _)| first.value() != key) {

@@ -24,6 +24,7 @@ pub(crate) mod id {
     pub(crate) const SHARD_VERSIONS: u8 = 10;
     pub(crate) const SHARD_ROLLBACKS: u8 = 11;
     pub(crate) const SHARD_UNCOLLECTED: u8 = 12;
+    pub(crate) const SHARD_COMMITS: u8 = 13;
 }
 
 /// A type whose encodings sort as its values do, and of which none is the start of another.

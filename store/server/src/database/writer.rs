@@ -91,8 +91,8 @@ impl Writer {
         let snapshot = encode(&self.snapshot(point));
         self.database.attempt(|| {
             // This creates the table if there are no rows.
-self.transaction.open_table(ROWS)?;
-self.transaction.open_table(SNAPSHOT)?.insert((), &snapshot[..])?;
+            self.transaction.open_table(ROWS)?;
+            self.transaction.open_table(SNAPSHOT)?.insert((), &snapshot[..])?;
             Ok(self.transaction.commit()?)
         })?;
         let checked = check(self.database.checkpoint()?)?;

@@ -282,6 +282,11 @@ impl Step {
 }
 
 impl Operation {
+    /// Returns whether it takes room in a shard even if it only deletes. A full store allows that, up to twice its limit.
+    pub(crate) fn may_add_records(&self) -> bool {
+        matches!(self, Operation::Shard(shard::Command::Prewrite { .. } | shard::Command::Rollback { .. }))
+    }
+
     /// Returns whether a full store must refuse it. Leases and sessions have limits of their own.
     pub(crate) fn may_add_data(&self) -> bool {
         match self {

@@ -103,6 +103,12 @@ pub(super) struct Version {
     pub(super) value_bytes: usize,
 }
 
+impl Version {
+    pub(super) fn without_value(self) -> Version {
+        Version { record: Record { value: Bytes::new(), ..self.record }, value_bytes: 0 }
+    }
+}
+
 /// The key space, with all retained versions of each key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys {
@@ -199,8 +205,14 @@ impl Keys {
     }
 
     /// Reads a range at a readable revision, limited by [`MAX_RANGE_ITEMS`] and `max_bytes`. The first item may exceed
-    /// `max_bytes`.
-    pub(super) fn range(&self, query: &RangeQuery, revision: Revision, max_bytes: usize) -> RangeResult {
+    /// `max_bytes`. `select` says what is wanted of each version.
+    pub(super) fn range(
+        &self,
+        query: &RangeQuery,
+        revision: Revision,
+        max_bytes: usize,
+        select: fn(Version) -> Version,
+    ) -> RangeResult {
         let mut collected = RangeCollector::new(query, max_bytes);
         let mut current = self.current_range(query).peekable();
         // A key that has been deleted since `revision` is only in the past.
@@ -214,13 +226,14 @@ impl Keys {
         let mut past = if revision == self.at.revision { None } else { past_from(query.start.clone()) };
         while let Some(key) = current.peek().map(|(key, _)| key).into_iter().chain(&past).min().cloned() {
             let latest = current.next_if(|(other, _)| *other == key).map(|(_, version)| version);
-            if let Some(version) = self.version_at(&key, latest, revision)
-                && !collected.add(self, &key, version)
-            {
-                break;
-            }
-            if past.as_ref() == Some(&key) {
+            let version = if past.as_ref() == Some(&key) {
                 past = past_from([&key[..], &[0]].concat().into());
+                self.version_at(&key, latest, revision)
+            } else {
+                latest.filter(|version| version.record.modified <= revision)
+            };
+            if version.is_some_and(|version| !collected.add(self, &key, select(version))) {
+                break;
             }
         }
         collected.result

@@ -9,7 +9,7 @@
 //! - `state`: command execution; `keys`, `leases`, `locks` and [`sessions`] are the parts of the state
 //! - [`transaction`]: transactions and conflict detection
 //! - [`query`]: reads and change feeds
-//! - [`snapshot`]: checkpoints
+//! - [`snapshot`]: taking and opening checkpoints
 //!
 //! The state is in the tables of the [`database`](crate::database), which also says what happens if a read fails.
 //!

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use labrys_raft::{Defect, LogIndex};
 use serde::{Deserialize, Serialize};
 
-use super::keys::RevisionChanges;
+use super::keys::{RevisionChanges, Version};
 use super::outcome::{RECORD_BYTES, RangeResult, Record, RevisionProblem};
 use super::{Machine, RangeQuery, Revision};
 use crate::percolator::shard;
@@ -26,6 +26,8 @@ pub enum Query {
     Range { range: RangeQuery, revision: Option<Revision> },
     /// A read of a transaction across shards.
     Shard(shard::Query),
+    /// Like `Range`, but leaves the values empty.
+    Keys { range: RangeQuery, revision: Option<Revision> },
 }
 
 /// The result of a query, with the state machine's position.
@@ -73,6 +75,12 @@ impl Machine {
         let readable = |requested: &Option<Revision>| {
             keys.readable(if self.setting.defects.has(Defect::TxnReadsLatest) { None } else { *requested })
         };
+        let scan = |range, revision, select: fn(Version) -> Version| match readable(revision) {
+            Ok(revision) => {
+                Found::Range(keys.range(range, revision, self.setting.options.max_transaction_bytes, select))
+            }
+            Err(problem) => Found::Problem(problem),
+        };
         let found = match query {
             Query::Revision => Found::Revision,
             Query::Shard(query) => Found::Shard(self.state.shard.read(query, self.setting.defects)),
@@ -80,12 +88,8 @@ impl Machine {
                 Ok(revision) => Found::Value(keys.get_at(key, revision)),
                 Err(problem) => Found::Problem(problem),
             },
-            Query::Range { range, revision } => match readable(revision) {
-                Ok(revision) => {
-                    Found::Range(keys.range(range, revision, self.setting.options.max_transaction_bytes))
-                }
-                Err(problem) => Found::Problem(problem),
-            },
+            Query::Range { range, revision } => scan(range, revision, |whole| whole),
+            Query::Keys { range, revision } => scan(range, revision, Version::without_value),
         };
         let (revision, compacted) = (keys.revision(), keys.compacted());
         Reading { applied: self.state.applied, revision, compacted, found }
@@ -115,7 +119,7 @@ impl Machine {
         }
         let mut batch =
             ChangeBatch { revisions: Vec::new(), through: Revision(from.0.saturating_sub(1).max(1)) };
-        let mut bytes = 0;
+        let (mut bytes, mut scanned_bytes) = (0, 0);
         for (revision, all) in keys.changed_from(from).take(max_revisions) {
             let changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
             for change in &changed.changes {
@@ -127,6 +131,10 @@ impl Machine {
             batch.through = changed.revision;
             if !changed.changes.is_empty() {
                 batch.revisions.push(changed);
+            }
+            scanned_bytes += all.iter().map(|key| key.len() + RECORD_BYTES).sum::<usize>();
+            if scanned_bytes > max_bytes {
+                break;
             }
         }
         Ok(batch)

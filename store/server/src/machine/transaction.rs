@@ -318,7 +318,8 @@ fn ranges_changed_since(
     }
     let mut changes = 0;
     for (revision, changed) in keys.changed_from(snapshot.next()).rev() {
-        changes += changed.len();
+        // A long key counts as several.
+        changes += changed.iter().map(|key| 1 + key.len() / 256).sum::<usize>();
         if changes > max_changes {
             return Some(Done::Revision(RevisionProblem::Compacted { first: revision }));
         }

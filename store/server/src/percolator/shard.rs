@@ -10,8 +10,7 @@
 //!
 //! The shard does not know which key is a transaction's primary. That is a convention of the [`super::coordinator`].
 //!
-//! Complexity: O(log n) per key. Finding a transaction's [`Status`] also scans the key's versions that are newer than `txn`. Cloning a
-//! shard is O(1).
+//! Complexity: O(log n) per key. Cloning a shard is O(1).
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects};
@@ -113,7 +112,7 @@ pub(crate) struct Marks {
     safe_point: Timestamp,
     /// The highest timestamp of a [`Command::Collect`].
     collected: Timestamp,
-    /// Estimated size of the locks and versions.
+    /// Estimated size of the locks, versions and rollback records.
     pub(crate) data_bytes: u64,
 }
 
@@ -137,6 +136,8 @@ pub struct Shard {
     locks: Table<{ id::SHARD_LOCKS }, Bytes, (Lock, Option<Bytes>)>,
     /// Committed values and tombstones, by key and commit timestamp.
     versions: Table<{ id::SHARD_VERSIONS }, (Bytes, Timestamp), Version>,
+    /// The commit timestamps of those versions, by transaction and key.
+    commits: Table<{ id::SHARD_COMMITS }, (Timestamp, Bytes), Timestamp>,
     /// Rollback records, as transaction and key.
     rollbacks: Table<{ id::SHARD_ROLLBACKS }, (Timestamp, Bytes), ()>,
     /// The versions that garbage collection has yet to visit, oldest first.
@@ -155,7 +156,7 @@ impl Shard {
                 }
                 for (key, value) in writes {
                     self.unlock(&key, txn);
-                    self.marks.data_bytes += data_bytes(&key, value.as_ref());
+                    self.marks.data_bytes += data_bytes(&key, value.as_ref()) + primary.len() as u64;
                     self.locks
                         .insert(&key, &(Lock { key: key.clone(), txn, primary: primary.clone() }, value));
                 }
@@ -217,6 +218,7 @@ impl Shard {
         for key in keys {
             if let Some(value) = self.unlock(&key, txn) {
                 self.marks.data_bytes += data_bytes(&key, value.as_ref());
+                self.commits.insert(&(txn, key.clone()), &at);
                 self.uncollected.insert(&(at, key.clone()), &());
                 self.versions.insert(&(key, at), &Version { txn, value });
             }
@@ -232,15 +234,16 @@ impl Shard {
         for key in keys {
             self.unlock(&key, txn);
             // Written even if there was no lock: the prewrite may still be in flight.
+            if self.rollbacks.get(&(txn, key.clone())).is_none() {
+                self.marks.data_bytes += data_bytes(&key, None);
+            }
             self.rollbacks.insert(&(txn, key), &());
         }
         Status::RolledBack
     }
 
     fn status(&self, key: &Bytes, txn: Timestamp) -> Status {
-        let mut later =
-            self.versions.range(&(key.clone(), txn), None).take_while(|((other, _), _)| other == key);
-        if let Some(((_, at), _)) = later.find(|(_, version)| version.txn == txn) {
+        if let Some(at) = self.commits.get(&(txn, key.clone())) {
             Status::Committed(at)
         } else if self.rollbacks.get(&(txn, key.clone())).is_some() {
             Status::RolledBack
@@ -293,13 +296,16 @@ impl Shard {
             let replaced = self.version_at(&key, Timestamp(at.0.saturating_sub(1)));
             let tombstone = self.versions.get(&(key.clone(), at)).filter(|version| version.value.is_none());
             for (at, version) in replaced.into_iter().chain(tombstone.map(|version| (at, version))) {
+                self.commits.remove(&(version.txn, key.clone()));
                 self.versions.remove(&(key.clone(), at));
                 self.marks.data_bytes =
                     self.marks.data_bytes.saturating_sub(data_bytes(&key, version.value.as_ref()));
             }
         }
         // These rollback records are no longer needed: a late prewrite of their transactions is now refused as below the safe point.
-        remove_below(&mut self.rollbacks, below);
+        for (_, key) in remove_below(&mut self.rollbacks, below) {
+            self.marks.data_bytes -= data_bytes(&key, None);
+        }
     }
 
     /// Returns the newest version of `key` up to `snapshot`, with its commit timestamp.
@@ -313,14 +319,21 @@ impl Shard {
 
     /// Removes the lock on `key` if `txn` holds it, and returns its staged value.
     fn unlock(&mut self, key: &Bytes, txn: Timestamp) -> Option<Option<Bytes>> {
-        let (_, value) = self.locks.get(key).filter(|(lock, _)| lock.txn == txn)?;
+        let (lock, value) = self.locks.get(key).filter(|(lock, _)| lock.txn == txn)?;
         self.locks.remove(key);
-        self.marks.data_bytes = self.marks.data_bytes.saturating_sub(data_bytes(key, value.as_ref()));
+        self.marks.data_bytes =
+            self.marks.data_bytes.saturating_sub(data_bytes(key, value.as_ref()) + lock.primary.len() as u64);
         Some(value)
     }
 
-    pub(crate) fn tables(&mut self) -> [(u8, &mut Rows); 4] {
-        [self.locks.untyped(), self.versions.untyped(), self.rollbacks.untyped(), self.uncollected.untyped()]
+    pub(crate) fn tables(&mut self) -> [(u8, &mut Rows); 5] {
+        [
+            self.commits.untyped(),
+            self.locks.untyped(),
+            self.versions.untyped(),
+            self.rollbacks.untyped(),
+            self.uncollected.untyped(),
+        ]
     }
 }
 

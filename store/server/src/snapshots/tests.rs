@@ -53,11 +53,15 @@ impl Node {
     fn apply_up_to(&mut self, last: u64) {
         for index in self.machine.applied().0 + 1..=last {
             let operation = Operation::put(format!("key {}", index % 7), index.to_string().repeat(500));
-            let command =
-                Stamped { time_ms: 0, body: Body::Client(Command { write_id: WriteId::NONE, operation }) };
-            let payload = Payload::Command(command.encode().unwrap());
-            self.machine.apply(&Entry { term: Term(3), index: LogIndex(index), payload });
+            self.apply(operation);
         }
+    }
+
+    fn apply(&mut self, operation: Operation) {
+        let command =
+            Stamped { time_ms: 0, body: Body::Client(Command { write_id: WriteId::NONE, operation }) };
+        let payload = Payload::Command(command.encode().unwrap());
+        self.machine.apply(&Entry { term: Term(3), index: self.machine.applied().next(), payload });
     }
 
     fn take(&mut self, index: u64) -> Result<Snapshot, StorageError> {
@@ -222,4 +226,37 @@ fn any_damage_to_a_backup_and_any_truncation_is_noticed() {
         damaged[position] ^= 1;
         assert!(restore(&damaged).is_err() && restore(&file[..position]).is_err(), "{position}");
     }
+}
+
+#[test]
+fn a_long_series_of_crashes_loses_no_checkpoint_and_leaks_no_pages() {
+    let (disk, mut rng, mut durable) = (SimulatedDisk::new(), Seed(2).rng(), 0);
+    for _ in 0..120 {
+        let mut node = Node::on(&disk, Defects::NONE).unwrap();
+        node.disk.sync_directory().unwrap();
+        disk.kill_process_after(rng.random_range(0..24));
+        let index = node.machine.applied().0 + 1;
+        while node.take(index).is_ok() {
+            durable = index;
+        }
+        disk.start_process();
+        if rng.random() {
+            disk.lose_power(&mut |limit| rng.random_range(0..=limit));
+        }
+        assert!(recovered(&disk).unwrap() >= durable);
+    }
+    let bytes: usize = disk.files().iter().map(|(_, length)| length).sum();
+    assert!(durable > 40 && bytes < 600_000, "{durable} entries take {bytes} bytes");
+}
+
+#[test]
+fn a_crash_in_a_checkpoint_that_exceeds_the_cache_leaves_the_one_before() {
+    let mut node = Node::after(&[2, 4, 6], Defects::NONE);
+    for _ in 0..24 {
+        node.apply(Operation::put("large", vec![1; 1_000_000]));
+    }
+    node.disk.kill_process_after(2);
+    assert!(node.take(30).is_err() && node.disk.files()[0].1 > 20_000_000);
+    node.disk.lose_power(&mut |limit| limit / 2);
+    assert_eq!(recovered(&node.disk).unwrap(), 6);
 }

@@ -13,15 +13,20 @@ const KEYS: u64 = 256 * 1024;
 const BATCH_KEYS: u64 = 128;
 
 /// Consecutive numbers are far apart in the tree.
-fn key(number: u64) -> String { format!("{:016x}", number.reverse_bits()) }
+fn key(number: u64) -> String {
+    format!("{:016x}", number.reverse_bits())
+}
 
 /// 4 KiB.
-fn value(number: u64) -> String { key(number).repeat(256) }
+fn value(number: u64) -> String {
+    key(number).repeat(256)
+}
 
 /// The peak of all resident memory, which includes the program's code.
 fn assert_small(node: &Node) {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
-    let peak_kib: u64 = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse().unwrap();
+    let peak_kib: u64 =
+        status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse().unwrap();
     println!("peak: {peak_kib} KiB");
     assert!(peak_kib * 1024 < 256_000_000);
 }
@@ -33,16 +38,27 @@ fn a_node_with_a_gigabyte_restarts_serves_and_catches_up_a_follower_in_256_megab
     let addresses = [(); 3].map(|()| free_address());
     let start = |id: usize| {
         let ([one, two, three], data) = (&addresses, directory.path().join(id.to_string()));
-        let flags = [format!("--id={id}"), format!("--peers=1={one},2={two},3={three}"), format!("--data-dir={}", data.display())];
+        let flags = [
+            format!("--id={id}"),
+            format!("--peers=1={one},2={two},3={three}"),
+            format!("--data-dir={}", data.display()),
+        ];
         Node::start(&flags, false)
     };
     block_on(async {
         let mut client = StoreClient::connect(addresses.to_vec(), 0, ClientOptions::default()).unwrap();
         let founders = [1, 2].map(start);
         for first in (0..KEYS).step_by(BATCH_KEYS as usize) {
-            let put = |number| Step::Put { key: key(number).into(), value: value(number).into(), lease: None };
-            let batch = Transaction { then: (first..first + BATCH_KEYS).map(put).collect(), ..Transaction::default() };
-            assert!(matches!(client.write(Operation::Transaction(batch), TIMEOUT).await.unwrap().done, Done::Transaction { .. }));
+            let put =
+                |number| Step::Put { key: key(number).into(), value: value(number).into(), lease: None };
+            let batch = Transaction {
+                then: (first..first + BATCH_KEYS).map(put).collect(),
+                ..Transaction::default()
+            };
+            assert!(matches!(
+                client.write(Operation::Transaction(batch), TIMEOUT).await.unwrap().done,
+                Done::Transaction { .. }
+            ));
         }
         founders.into_iter().for_each(|node| assert_small(&node));
 
@@ -51,7 +67,9 @@ fn a_node_with_a_gigabyte_restarts_serves_and_catches_up_a_follower_in_256_megab
         for number in (0..).step_by(7919).map(|number| number % KEYS) {
             assert_eq!(client.get(key(number), TIMEOUT).await.unwrap().unwrap(), value(number));
             client.put(key(number), value(number), TIMEOUT).await.unwrap();
-            if status(&addresses[2], None).await.is_some_and(|status| status.key_count == KEYS) { break; }
+            if status(&addresses[2], None).await.is_some_and(|status| status.key_count == KEYS) {
+                break;
+            }
             assert!(Instant::now() < deadline, "the third node does not catch up");
         }
         assert!(nodes[2].event("snapshot_installed")["bytes"].as_u64().unwrap() > 1_000_000_000);
@@ -70,10 +88,14 @@ fn flip_a_bit_of(text: &str, file: &Path) {
 fn a_node_exits_when_it_reads_a_damaged_value() {
     let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
     let start = || Node::start(&single_node_arguments(&address, directory.path()), false);
-    let ctl = |words: &[&str]| crate::common::process::run(&[&["ctl", "--endpoints", &address], words].concat()).status.success();
+    let ctl = |words: &[&str]| {
+        crate::common::process::run(&[&["ctl", "--endpoints", &address], words].concat()).status.success()
+    };
     block_on(async {
         let node = start();
-        for number in 0..9 { client(&address).put(key(number), value(number), TIMEOUT).await.unwrap(); }
+        for number in 0..9 {
+            client(&address).put(key(number), value(number), TIMEOUT).await.unwrap();
+        }
         assert!(ctl(&["snapshot"]));
         drop(node);
         flip_a_bit_of(&value(4), &directory.path().join("state-1.redb"));

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use hdrhistogram::Histogram;
+use labrys_catalog::etcd;
 use labrys_seed::Rng;
 use rand::{Rng as _, RngCore as _};
 use serde::Serialize;
 use tokio::task::JoinSet;
+use tonic::transport::Endpoint;
 
-use super::connection::Connection;
-use super::system::{Cluster, System};
+use super::system::Cluster;
 use super::{KEYS, LoadOptions, SEED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub(super) struct Load {
 pub(super) struct Measured {
     /// Successful requests per second.
     pub per_second: f64,
+    /// Successful requests for each CPU second of all nodes, if that is measured.
+    pub per_cpu_second: Option<f64>,
     pub p50_us: u64,
     pub p99_us: u64,
     /// Bytes written to disk by all nodes, per write; `None` without writes.
@@ -71,6 +74,7 @@ pub(super) async fn drive(
         per_second: all.latencies_us.len() as f64 / options.duration.as_secs_f64(),
         p50_us: all.latencies_us.value_at_quantile(0.5),
         p99_us: all.latencies_us.value_at_quantile(0.99),
+        per_cpu_second: None,
         written_bytes_per_put: None,
         errors: all.errors,
     };
@@ -92,8 +96,14 @@ async fn work(mut client: impl Client, mut stats: Stats, count_from: Instant, en
     }
 }
 
+/// Both systems get the same client, which neither retries nor looks for the leader.
+async fn connect(address: &str) -> anyhow::Result<etcd::Client> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+    Ok(etcd::Client::new(endpoint.tcp_nodelay(true).connect_timeout(Duration::from_secs(1)).connect().await?))
+}
+
 struct KeyValueClient {
-    connection: Connection,
+    connection: etcd::Client,
     reads_percent: u32,
     value: Bytes,
     rng: Rng,
@@ -103,9 +113,11 @@ impl Client for KeyValueClient {
     async fn request(&mut self) -> anyhow::Result<bool> {
         let key = key(self.rng.random_range(0..KEYS));
         if self.rng.random_range(0..100) < self.reads_percent {
-            self.connection.get(key).await.map(|()| false)
+            self.connection.get(key, false).await?;
+            Ok(false)
         } else {
-            self.connection.put(key, self.value.clone()).await.map(|()| true)
+            self.connection.put(key, self.value.clone()).await?;
+            Ok(true)
         }
     }
 }
@@ -115,8 +127,7 @@ pub(super) async fn run(cluster: &Cluster, load: Load, options: &LoadOptions) ->
     let address = &cluster.addresses[cluster.leader().await?];
     let mut clients = Vec::new();
     for client in 0..load.clients {
-        let connection = Connection::open(cluster.system, address, (1 << 64) + client as u128).await;
-        let connection = connection.with_context(|| format!("connecting to {address}"))?;
+        let connection = connect(address).await.with_context(|| format!("connecting to {address}"))?;
         let mut rng = SEED.fork("client").fork_index(client as u64).rng();
         let mut value = vec![0_u8; load.value_bytes];
         rng.fill_bytes(&mut value);
@@ -125,7 +136,14 @@ pub(super) async fn run(cluster: &Cluster, load: Load, options: &LoadOptions) ->
     }
     // Bytes and writes are counted over the whole load. A sample in the middle would come late on a busy machine, and miss some bytes.
     let written_before = cluster.written_bytes()?;
-    let (measured, puts) = drive(clients, options).await?;
+    let after_warm_up = async {
+        tokio::time::sleep(options.warm_up).await;
+        cluster.cpu_seconds()
+    };
+    let (driven, cpu_before) = tokio::join!(drive(clients, options), after_warm_up);
+    let (mut measured, puts) = driven?;
+    measured.per_cpu_second =
+        Some(measured.per_second * options.duration.as_secs_f64() / (cluster.cpu_seconds()? - cpu_before?));
     let written = cluster.written_bytes()?.saturating_sub(written_before);
     Ok(Measured { written_bytes_per_put: (puts > 0).then(|| written as f64 / puts as f64), ..measured })
 }
@@ -142,8 +160,7 @@ pub(super) async fn fill(cluster: &Cluster, keys: u64, value_bytes: usize) -> an
     let began = Instant::now();
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
-        let mut connection =
-            Connection::open(cluster.system, &address, u128::MAX - u128::from(client)).await?;
+        let mut connection = connect(&address).await?;
         let value = value.clone();
         clients.spawn(async move {
             for number in (client..keys).step_by(CLIENTS as usize) {
@@ -162,20 +179,16 @@ pub(super) async fn fill(cluster: &Cluster, keys: u64, value_bytes: usize) -> an
 ///
 /// # Errors
 /// If it takes a minute.
-pub(super) async fn failover(cluster: &Cluster, round: u64) -> anyhow::Result<Duration> {
+pub(super) async fn failover(cluster: &Cluster) -> anyhow::Result<Duration> {
     const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
     let leader = cluster.leader().await?;
     let killed = Instant::now();
     cluster.nodes.kill(leader).await?;
     let mut survivors = JoinSet::new();
-    for (node, address) in cluster.addresses.iter().enumerate().filter(|(node, _)| *node != leader) {
-        let (system, address) = (cluster.system, address.clone());
+    for (_, address) in cluster.addresses.iter().enumerate().filter(|(node, _)| *node != leader) {
+        let address = address.clone();
         survivors.spawn(async move {
-            for attempt in 0_u128.. {
-                let client = u128::from(round) << 100 | (node as u128) << 90 | attempt;
-                if try_once(system, &address, client).await {
-                    break;
-                }
+            while !try_once(&address).await {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         });
@@ -190,13 +203,13 @@ pub(super) async fn failover(cluster: &Cluster, round: u64) -> anyhow::Result<Du
 
 /// The pause between attempts, and so the resolution of [`failover`].
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
-/// Attempts must time out, because etcd's followers hold a write until there is a leader.
+/// Attempts must time out, because followers hold a write until there is a leader.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
 
-async fn try_once(system: System, address: &str, client: u128) -> bool {
+async fn try_once(address: &str) -> bool {
     let attempt = async {
-        let mut connection = Connection::open(system, address, client).await?;
-        connection.put(key(0), Bytes::from_static(b"failover")).await
+        connect(address).await?.put(key(0), Bytes::from_static(b"failover")).await?;
+        anyhow::Ok(())
     };
     matches!(tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await, Ok(Ok(())))
 }

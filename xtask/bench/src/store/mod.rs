@@ -3,7 +3,6 @@
 //! The clusters run one after the other, in network namespaces and on the same disk. Both systems sync every write. The load is closed-loop and
 //! goes directly to the leader.
 
-mod connection;
 mod load;
 pub mod sharded;
 mod system;
@@ -165,8 +164,8 @@ async fn failovers(machines: &Machines, systems: &[System], rounds: u64) -> anyh
         eprintln!("failover: {}", system.name());
         let cluster = Cluster::start(system, machines, 3).await?;
         let mut times = Vec::new();
-        for round in 0..rounds {
-            times.push(load::failover(&cluster, round).await?.as_secs_f64() * 1e3);
+        for _ in 0..rounds {
+            times.push(load::failover(&cluster).await?.as_secs_f64() * 1e3);
             load::settle(&cluster).await?;
         }
         times_ms.push((system, times));

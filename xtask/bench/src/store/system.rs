@@ -168,6 +168,22 @@ impl Cluster {
         source.status(None, STATUS_TIMEOUT).await.ok()
     }
 
+    /// Returns the CPU time of all nodes since they started.
+    pub fn cpu_seconds(&self) -> anyhow::Result<f64> {
+        const TICKS_PER_SECOND: f64 = 100.0;
+        let mut ticks = 0.0;
+        for host in &self.hosts {
+            let Some(daemon) = host.daemon()? else { continue };
+            // The fields `utime` and `stime`.
+            for field in
+                std::fs::read_to_string(format!("/proc/{}/stat", daemon.pid))?.split(' ').skip(13).take(2)
+            {
+                ticks += field.parse::<f64>()?;
+            }
+        }
+        Ok(ticks / TICKS_PER_SECOND)
+    }
+
     /// Returns the bytes that all nodes have written to disk since they started.
     pub fn written_bytes(&self) -> anyhow::Result<u64> {
         let mut sum = 0;

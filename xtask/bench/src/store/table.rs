@@ -7,7 +7,7 @@ use crate::table;
 
 pub(super) fn markdown(report: &StoreReport) -> String {
     let loads = table::markdown(
-        "load | nodes | clients | value | system | per second | median | 99 % below | written per put | errors",
+        "load | nodes | clients | value | system | per second | per CPU second | median | 99 % below | written per put | errors",
         &report.rows.iter().flat_map(load_rows).collect::<Vec<_>>(),
     );
     let times = table::markdown(
@@ -28,9 +28,15 @@ fn load_rows(Row { what, nodes, clients, value_bytes, measured }: &Row) -> Vec<S
     let row = |(system, own): &(System, Measured)| {
         let ratio = baseline(measured, *system).map(|etcd| own.per_second / etcd.per_second);
         let ratio = ratio.map_or(String::new(), |ratio| format!(" ({ratio:.1} ×)"));
+        let per_cpu = own.per_cpu_second.map_or("–".to_owned(), |requests| format!("{requests:.0}"));
         let written = own.written_bytes_per_put.map_or("–".to_owned(), |bytes| format!("{bytes:.0} B"));
         let load = format!("{what} | {nodes} | {clients} | {value_bytes} B | {}", system.name());
-        format!("{load} | {:.0}{ratio} | {} | {written} | {}", own.per_second, latencies(own), own.errors)
+        format!(
+            "{load} | {:.0}{ratio} | {per_cpu} | {} | {written} | {}",
+            own.per_second,
+            latencies(own),
+            own.errors
+        )
     };
     measured.iter().map(row).collect()
 }

@@ -74,7 +74,7 @@ fn reading_matches(found: &Found, query: &Query) -> bool {
         (found, query),
         (Found::Revision, Query::Revision)
             | (Found::Value(_) | Found::Problem(_), Query::Get { .. })
-            | (Found::Range(_) | Found::Problem(_), Query::Range { .. })
+            | (Found::Range(_) | Found::Problem(_), Query::Range { .. } | Query::Keys { .. })
             | (Found::Shard(_), Query::Shard(_))
     )
 }

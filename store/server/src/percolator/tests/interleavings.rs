@@ -248,7 +248,8 @@ fn transactions_have_snapshot_isolation_and_leave_no_garbage() {
         let (_, range, last) = world.reads.borrow_mut().pop().unwrap();
         let mut shards = world.shards.borrow_mut();
         let items = shards.iter_mut().flat_map(Shard::tables).flat_map(|(id, rows)| rows.all(id));
-        assert_eq!((range, items.count()), (KeyRange::default(), last.rows.len()), "seed {seed}");
+        // A version has two rows.
+        assert_eq!((range, items.count()), (KeyRange::default(), 2 * last.rows.len()), "seed {seed}");
         for outcome in world.outcomes.borrow().values() {
             *outcomes.entry(outcome.as_ref().map_or_else(Error::name, |_| "ok")).or_insert(0) += 1;
         }

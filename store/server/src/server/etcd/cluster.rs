@@ -2,7 +2,7 @@
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use labrys_raft::NodeId;
@@ -25,8 +25,9 @@ const VERSION: &str = "3.4.23";
 
 /// Each backup in progress holds a thread and a version of the state.
 pub const MAX_BACKUPS: usize = 2;
-/// A client that reads nothing for so long loses its turn.
-const MAX_STALL: Duration = Duration::from_secs(60);
+/// No page is reused during a backup, so the file grows with each write. A client has a minute, and this long for each chunk: 10 MB/s.
+const GRACE: Duration = Duration::from_secs(60);
+const TIME_PER_CHUNK: Duration = Duration::from_millis(25);
 const CHUNK_BYTES: usize = 256 * 1024;
 
 #[tonic::async_trait]
@@ -80,13 +81,19 @@ impl Maintenance for Etcd {
             .map_err(|_| Status::resource_exhausted("other backups are in progress"))?;
         let (header, state) = self.inspect_state(crate::machine::Machine::snapshot).await?;
         let (sender, responses) = mpsc::channel(1);
+        let node = self.node.handle.clone();
         tokio::task::spawn_blocking(move || {
             let sent = Backup::of(state).and_then(|backup| {
-                let chunks = Chunks { sender: &sender, header, remaining_bytes: backup.size_bytes() };
+                let chunks =
+                    Chunks { sender: &sender, header, remaining_bytes: backup.size_bytes(), patience: GRACE };
                 backup.write_to(BufWriter::with_capacity(CHUNK_BYTES, chunks))
             });
             if let Err(error) = sent {
-                tokio::spawn(async move { sender.send(Err(error.into())).await });
+                let status = Status::aborted(error.to_string());
+                tokio::spawn(async move { sender.send(Err(status)).await });
+                if let Ok(failure) = error.downcast() {
+                    node.fail(failure);
+                }
             }
             drop(permit);
         });
@@ -98,6 +105,8 @@ struct Chunks<'a> {
     sender: &'a mpsc::Sender<Result<SnapshotResponse, Status>>,
     header: ResponseHeader,
     remaining_bytes: u64,
+    /// How much longer the client may keep us waiting.
+    patience: Duration,
 }
 
 impl Write for Chunks<'_> {
@@ -109,9 +118,11 @@ impl Write for Chunks<'_> {
             remaining_bytes,
             blob: Bytes::copy_from_slice(chunk),
         };
+        let began = Instant::now();
         tokio::runtime::Handle::current()
-            .block_on(self.sender.send_timeout(Ok(response), MAX_STALL))
-            .map_err(|_| io::ErrorKind::BrokenPipe)?;
+            .block_on(self.sender.send_timeout(Ok(response), self.patience))
+            .map_err(|_| io::Error::other("the client reads the backup too slowly"))?;
+        self.patience = (self.patience + TIME_PER_CHUNK).saturating_sub(began.elapsed());
         self.remaining_bytes = remaining_bytes;
         Ok(chunk.len())
     }

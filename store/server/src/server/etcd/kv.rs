@@ -15,8 +15,8 @@ use crate::api::etcd::{
     ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::machine::{
-    Condition, Done, Found, LeaseId, Operand, Operation, Query, RangeResult, Relation, Revision, Step,
-    StepResult, Transaction,
+    Condition, Done, Found, LeaseId, Operand, Operation, RangeResult, Relation, Revision, Step, StepResult,
+    Transaction,
 };
 
 /// The length of each list in a transaction, as in etcd.
@@ -49,21 +49,19 @@ impl KV for Etcd {
         let (mut range, revision) =
             (range_of(&request.key, &request.range_end), revision_of(request.revision));
         let mode = if request.serializable { ReadMode::Local } else { ReadMode::ReadIndex };
-        let first = self.read(Query::Range { range: range.clone(), revision }, mode).await?;
+        let mut selection = Selection::new(request);
+        let first = self.read(selection.query(&range, revision), mode).await?;
         let revision = revision.or(Some(first.revision));
-        let mut selection = Selection::new(request, self.header(first.revision));
         let mut page = page_of(first.found)?;
         while page.more
             && let Some((last, _)) = page.items.last()
         {
             range.start = successor(last);
             selection.add(page)?;
-            page = page_of(
-                self.read(Query::Range { range: range.clone(), revision }, ReadMode::Local).await?.found,
-            )?;
+            page = page_of(self.read(selection.query(&range, revision), ReadMode::Local).await?.found)?;
         }
         selection.add(page)?;
-        Ok(Response::new(selection.finish()))
+        Ok(Response::new(selection.finish(self.header(first.revision))))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Answer<PutResponse> {
@@ -217,9 +215,9 @@ fn response_to(
     };
     let mut response = ResponseOp::default();
     if let Some(range) = &operation.range {
-        let mut selection = Selection::new(range, header);
+        let mut selection = Selection::new(range);
         selection.add(read_if(true)?)?;
-        response.range = Some(selection.finish());
+        response.range = Some(selection.finish(header));
     } else if let Some(put) = &operation.put {
         let prev_kv = key_values(read_if(put.prev_kv)?).next();
         let Some(StepResult::Put) = results.next() else { return Err(mismatch()) };

@@ -5,7 +5,7 @@ use tonic::Status;
 
 use super::errors::{require_key, unknown_value};
 use crate::api::etcd::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
-use crate::machine::{RECORD_BYTES, RangeQuery, RangeResult, Record, Revision};
+use crate::machine::{Query, RECORD_BYTES, RangeQuery, RangeResult, Record, Revision};
 
 const MAX_REPLY_MIB: usize = 64;
 
@@ -56,8 +56,25 @@ pub struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    pub fn new(request: &RangeRequest, header: ResponseHeader) -> Selection<'_> {
-        Selection { request, response: RangeResponse { header: Some(header), ..RangeResponse::default() } }
+    pub fn new(request: &RangeRequest) -> Selection<'_> {
+        Selection { request, response: RangeResponse::default() }
+    }
+
+    /// Returns the query for the next page, which reads no values that cannot matter.
+    pub fn query(&self, range: &RangeQuery, revision: Option<Revision>) -> Query {
+        let (Selection { request, response }, mut range) = (self, range.clone());
+        let keeps_first = request.limit > 0
+            && request.sort_target() == SortTarget::Key
+            && request.sort_order() != SortOrder::Descend;
+        let is_full = keeps_first && response.kvs.len() as i64 >= request.limit;
+        if is_full || request.count_only || (request.keys_only && request.sort_target() != SortTarget::Value)
+        {
+            return Query::Keys { range, revision };
+        }
+        if keeps_first && response.count == 0 {
+            range.limit = u32::try_from(request.limit).unwrap_or(0);
+        }
+        Query::Range { range, revision }
     }
 
     pub fn add(&mut self, page: RangeResult) -> Result<(), Status> {
@@ -72,9 +89,6 @@ impl Selection<'_> {
             response.more |= response.kvs.len() > limit;
             response.kvs.truncate(limit);
         }
-        if request.keys_only && request.sort_target() != SortTarget::Value {
-            response.kvs.iter_mut().for_each(|pair| pair.value = Bytes::new());
-        }
         let bytes = |pair: &KeyValue| RECORD_BYTES + pair.key.len() + pair.value.len();
         if response.kvs.iter().map(bytes).sum::<usize>() > MAX_REPLY_MIB << 20 {
             return Err(Status::resource_exhausted(format!(
@@ -84,7 +98,8 @@ impl Selection<'_> {
         Ok(())
     }
 
-    pub fn finish(mut self) -> RangeResponse {
+    pub fn finish(mut self, header: ResponseHeader) -> RangeResponse {
+        self.response.header = Some(header);
         if self.request.keys_only {
             self.response.kvs.iter_mut().for_each(|pair| pair.value.clear());
         }

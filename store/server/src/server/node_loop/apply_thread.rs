@@ -5,6 +5,7 @@
 use std::sync::mpsc::{Receiver, SyncSender};
 
 use super::handle::LoopInput;
+use crate::disk::StorageError;
 use crate::server::clock::Clock;
 use crate::server::replica::{Applier, ApplyJob};
 use crate::server::watches::Sleepers;
@@ -13,6 +14,8 @@ pub(super) enum ApplyInput {
     /// Those of one step of the node loop.
     Jobs(Vec<ApplyJob>),
     Inspect(Box<dyn FnOnce(&Applier) + Send>),
+    /// Another thread could not read the state.
+    Failed(StorageError),
     Stop,
 }
 
@@ -26,12 +29,13 @@ pub struct ApplyThread {
 
 impl ApplyThread {
     /// Runs until the node loop ends.
-    pub fn run(mut self) {
+    pub fn run(mut self) -> Result<(), StorageError> {
         loop {
             match self.queue.recv() {
                 Ok(ApplyInput::Jobs(jobs)) => self.run_jobs(jobs),
                 Ok(ApplyInput::Inspect(inspect)) => inspect(&self.applier),
-                Ok(ApplyInput::Stop) | Err(_) => return,
+                Ok(ApplyInput::Stop) | Err(_) => return Ok(()),
+                Ok(ApplyInput::Failed(failure)) => return Err(failure),
             }
         }
     }

@@ -11,6 +11,7 @@ use super::apply_thread::ApplyInput;
 use crate::api::LeaderChange;
 use crate::client::AttemptError;
 use crate::client::logic::Reply;
+use crate::disk::StorageError;
 use crate::server::replica::{Applier, ApplyJob, ClientRequest, Progress, ReplicaOutput, SnapshotEvent};
 use crate::server::watches::Sleepers;
 
@@ -142,6 +143,11 @@ impl NodeHandle {
         };
         self.applier.send(ApplyInput::Inspect(Box::new(unless_cancelled))).ok()?;
         receiver.await.ok()
+    }
+
+    /// Makes the node exit, because its state cannot be read.
+    pub(in crate::server) fn fail(&self, failure: StorageError) {
+        let _ = self.applier.send(ApplyInput::Failed(failure));
     }
 
     /// Reports the result of a snapshot job. Blocks while the queue is full.

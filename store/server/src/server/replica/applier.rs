@@ -128,7 +128,7 @@ impl Applier {
             }
             ApplyJob::Entries(entries) => self.waiting.extend(entries),
             ApplyJob::Restore(machine) => self.restore(*machine, outputs),
-            ApplyJob::SaveThrough(index) => self.requested = index,
+            ApplyJob::SaveThrough(index) => self.requested = self.requested.max(index),
             ApplyJob::Saved(checkpoint) => {
                 if let (Saving::ThisMachine, Some(checkpoint)) = (self.saving, checkpoint) {
                     self.machine.end_checkpoint(&checkpoint);

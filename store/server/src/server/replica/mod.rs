@@ -226,7 +226,9 @@ impl Replica {
         let (size, limit) = (self.progress.data_bytes, self.max_data_bytes);
         let reply = if self.backlog.is_full() {
             Reply::failed(AttemptError::Overloaded, "too many entries are waiting to be applied")
-        } else if size >= limit && operation.may_add_data() {
+        } else if (size >= limit && operation.may_add_data())
+            || (size / 2 >= limit && operation.may_add_records())
+        {
             Reply::failed(
                 AttemptError::NoSpace,
                 format!(

@@ -138,10 +138,7 @@ impl Server {
             let should_continue = || !is_ending.load(Ordering::Relaxed);
             snapshot_thread::run(id, store, &jobs, report, &should_continue).map_err(Fatal::from)
         })?);
-        threads.push(spawn("apply", fatal_sender.clone(), move || {
-            apply_thread.run();
-            Ok(())
-        })?);
+        threads.push(spawn("apply", fatal_sender.clone(), move || Ok(apply_thread.run()?))?);
         threads.push(spawn("node", fatal_sender.clone(), move || node_loop.run())?);
 
         let (shutdown, shutdown_requested) = oneshot::channel();

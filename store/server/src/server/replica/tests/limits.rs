@@ -70,12 +70,16 @@ fn changes_of_the_members_that_could_not_be_undone_are_refused() {
     let mut cluster = Cluster::new(Defects::NONE);
     let leader = cluster.leader();
     let [up, down] = [1, 2].map(|offset| NodeId((leader as u64 + offset) % 3 + 1));
-    cluster.cut = vec![down];
+    cluster.cut = (4..70).map(NodeId).chain([down]).collect();
     cluster.advance(200);
-    for change in [Remove { id: up }, AddLearner { id: NodeId(u64::MAX), address: "n:1".to_owned() }] {
-        assert!(
-            matches!(cluster.call(leader, ClientRequest::Change(change)), Reply::Failed { error, .. } if error.is_definite())
-        );
-    }
-    assert!(matches!(cluster.call(leader, ClientRequest::Change(Remove { id: down })), Reply::Ok(_)));
+    let mut change = |change| match cluster.call(leader, ClientRequest::Change(change)) {
+        Reply::Ok(_) => Ok(()),
+        Reply::Failed { detail, .. } => Err(detail),
+        other => panic!("{other:?}"),
+    };
+    let add = |id| AddLearner { id: NodeId(id), address: "n:1".to_owned() };
+    assert_eq!(change(Remove { id: up }), Err(ChangeRefusal::NoLiveMajority.to_string()));
+    assert_eq!(change(Remove { id: down }), Ok(()));
+    assert_eq!(change(add(u64::MAX)), Err(ChangeRefusal::IdTooHigh { last: NodeId(3) }.to_string()));
+    assert_eq!((4..70).try_for_each(|id| change(add(id))), Err(ChangeRefusal::TooManyLearners.to_string()));
 }
