@@ -61,16 +61,30 @@ impl Node {
                 self.has_caught_up(leadership, *id).map_err(RefusalReason::ChangeRefused)?;
             }
         }
-        // This check would hide the defects, which need a leader that is cut off.
-        let is_careless = defects.has(Defect::MembershipTwoAtOnce) || defects.has(Defect::MembershipNoNoop);
-        let live = next
-            .voters
-            .iter()
-            .filter(|id| **id == self.config.id || self.is_live(leadership, **id, leadership.first_index));
-        if live.count() * 2 <= next.voters.len() && !is_careless {
+        if !self.has_majority(&next, |id| self.is_live(leadership, id, leadership.first_index)) {
             return Err(RefusalReason::ChangeRefused(ChangeRefusal::NoLiveMajority));
         }
         Ok(next)
+    }
+
+    /// Returns whether this leader would accept `change` now, although no majority of its voters has answered since `since_ms`.
+    pub fn is_in_doubt(&self, change: &Change, since_ms: u64) -> bool {
+        let (RoleState::Leader(leadership), Ok(next)) = (&self.role_state, self.next_membership(change))
+        else {
+            return false;
+        };
+        let has_answered =
+            |id| leadership.progress_of(id).is_some_and(|progress| progress.contact_ms >= since_ms);
+        next.voters != self.membership().voters && !self.has_majority(&next, has_answered)
+    }
+
+    fn has_majority(&self, next: &Membership, is_up: impl Fn(NodeId) -> bool) -> bool {
+        let up = next.voters.iter().filter(|id| **id == self.config.id || is_up(**id));
+        // The check would hide these defects, which need a leader that is cut off.
+        let defects = self.config.defects;
+        up.count() * 2 > next.voters.len()
+            || defects.has(Defect::MembershipTwoAtOnce)
+            || defects.has(Defect::MembershipNoNoop)
     }
 
     /// Returns whether follower `id` has entry `index`, and has answered lately.

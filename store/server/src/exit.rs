@@ -79,6 +79,7 @@ impl From<&StartError> for Exit {
                 Exit::DiskFull
             }
             StartError::DataDir(DataDirError::OtherMembers { .. }) => Exit::Usage,
+            StartError::DataDir(DataDirError::NoLog { .. }) => Exit::Corrupt,
             StartError::DataDir(_) => Exit::DataDir,
             StartError::Storage(error) => Exit::from(error),
             StartError::Raft(

@@ -141,7 +141,7 @@ pub struct Flags {
     /// Idle time after which a client session expires. Must be the same on all nodes.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 3_600_000)]
     pub session_ttl_ms: u64,
-    /// As leader, refuse to add data once the keys and values have this size.
+    /// As leader, refuse to write values once the keys and values have this size.
     #[arg(long, value_name = "BYTES", default_value_t = 8 << 30)]
     pub max_data_bytes: u64,
     /// Maximum pending requests; further ones are refused.

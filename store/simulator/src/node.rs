@@ -144,7 +144,7 @@ impl SimulatedNode {
         self.apply_disk_faults();
         self.options.raft.incarnation = self.incarnation;
         let (log, snapshots) = (Box::new(self.disk.clone()), Box::new(self.disk.clone()));
-        let restored = catch_panic(|| restore(log, snapshots, &self.options))?;
+        let restored = catch_panic(|| restore(log, snapshots, &self.options, false))?;
         let Restored { wal, replica, applier, store, .. } =
             restored.map_err(|error| ExitCause::disk_error("does not start", error))?;
         self.process = Some(Process {

@@ -45,7 +45,7 @@ pub enum StorageError {
     #[error("{file} has format version {found}; this program reads version {supported}")]
     OtherVersion { file: String, found: u32, supported: u32 },
     #[error(
-        "{file} is damaged: {detail}. Do not delete it: the node would lose acknowledged entries. Remove this node from the \
+        "{file} is damaged: {detail}. Without it, the node lacks acknowledged entries. Remove this node from the \
          cluster, empty its data directory, and add it as a new node"
     )]
     Damaged { file: String, detail: String },

@@ -44,6 +44,11 @@ pub enum DataDirError {
          Restore it from a backup of this node's data directory"
     )]
     NoIdentity { file: PathBuf },
+    #[error(
+        "the log is missing from {directory}, so this node has lost votes and acknowledged entries. Remove it from the \
+         cluster, empty its data directory, and add it as a new node"
+    )]
+    NoLog { directory: PathBuf },
     #[error("{file} has format version {found}; this program reads version {supported}")]
     OtherFormat { file: PathBuf, found: u32, supported: u32 },
     #[error("cannot {action} in the data directory {directory}: {source}")]
@@ -63,6 +68,9 @@ pub struct Identity {
     pub cluster: Option<u64>,
     /// The initial members and their addresses at the time; empty if this node joined later.
     pub members: BTreeMap<u64, String>,
+    /// Set once the log exists, and before the node votes.
+    #[serde(default)]
+    pub has_log: bool,
 }
 
 /// The only field common to all format versions.
@@ -99,6 +107,19 @@ impl Identity {
             return Err(DataDirError::OtherNode { directory, found: identity.node, expected: node });
         }
         Ok(identity)
+    }
+
+    /// Durably records that the log exists.
+    pub fn note_log(&mut self, directory: &Path) -> Result<(), DataDirError> {
+        if std::mem::replace(&mut self.has_log, true) {
+            return Ok(());
+        }
+        let written = RealDisk::open(directory).and_then(|mut disk| self.write(&mut disk));
+        written.map_err(|source| DataDirError::Io {
+            action: "write the identity file",
+            directory: directory.to_owned(),
+            source,
+        })
     }
 
     /// Writes the file atomically, through a temporary file.
@@ -156,16 +177,20 @@ pub fn open(
         Err(TryLockError::Error(source)) => return Err(failed("lock the lock file")(source)),
     }
     let names = disk.list().map_err(failed("list the files"))?;
+    let has_log = names.iter().any(|name| name.starts_with("wal-") && name.ends_with(".log"));
     let identity = if names.iter().any(|name| name == IDENTITY_FILE) {
         Identity::read(&disk, directory, node)?
-    } else if names.iter().any(|name| name.starts_with("wal-")) {
+    } else if has_log {
         return Err(DataDirError::NoIdentity { file: directory.join(IDENTITY_FILE) });
     } else {
         let cluster = cluster.or((!members.is_empty()).then(|| cluster_of(members)));
-        let identity = Identity { format: FORMAT, node, cluster, members: members.clone() };
+        let identity = Identity { format: FORMAT, node, cluster, members: members.clone(), has_log: false };
         identity.write(&mut disk).map_err(failed("write the identity file"))?;
         identity
     };
+    if identity.has_log && !has_log {
+        return Err(DataDirError::NoLog { directory: directory.to_owned() });
+    }
     Ok(OpenedDirectory { disk, identity, lock })
 }
 

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use labrys_raft::{LogIndex, Message, NodeId};
+use labrys_raft::{Change, LogIndex, Message, NodeId};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::ClientRequest;
 use super::addresses::Addresses;
 use super::cluster_id::ClusterId;
 use super::connections::{Class, Usage};
@@ -63,6 +64,20 @@ impl Services {
         Ok(())
     }
 
+    /// Waits until the voters after a change have shown that they are up. One that has just died would still count otherwise.
+    async fn await_confirmation(&self, change: &Change, deadline: Instant) -> Option<()> {
+        /// A small part of the interval between heartbeats.
+        const POLL_INTERVAL: Duration = Duration::from_millis(5);
+        let since_ms = self.handle.inspect(|node| node.status().uptime_ms).await?;
+        let is_in_doubt = |change: Change| {
+            self.handle.inspect(move |node| node.replica().raft().is_in_doubt(&change, since_ms))
+        };
+        while Instant::now() < deadline && is_in_doubt(change.clone()).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Some(())
+    }
+
     /// Streams changes until the watcher disconnects, the node stops, or the next revision is compacted.
     async fn send_changes(
         &self,
@@ -102,6 +117,9 @@ impl Node for Services {
         let deadline = arrived + Duration::from_millis(timeout_ms.min(MAX_TIMEOUT_MS));
         let reply = match check(&request) {
             Ok(()) => {
+                if let ClientRequest::Change(change) = &request {
+                    self.await_confirmation(change, deadline).await;
+                }
                 self.handle.request(request, deadline).await.with_address(|node| self.addresses.of(node))
             }
             Err(refused) => refused,

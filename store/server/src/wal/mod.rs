@@ -48,6 +48,8 @@ pub struct WalOptions {
     pub segment_bytes: u64,
     /// Enabled defects.
     pub defects: Defects,
+    /// Whether the node is known to have had a log. A new one would then forget its votes.
+    pub must_exist: bool,
 }
 
 /// A segment file.
@@ -110,6 +112,9 @@ impl Wal {
         let mut found = recovery::recover(disk.as_mut(), node, options.defects)?;
         let segment = found.segments.pop_back();
         let is_new = segment.is_none();
+        if is_new && options.must_exist {
+            return Err(StorageError::damaged("the log", "it has no intact record"));
+        }
         let mut wal = Wal {
             disk,
             node,
@@ -184,6 +189,11 @@ impl Wal {
         self.begin_segment()?;
         self.failed = false;
         Ok(())
+    }
+
+    /// Returns the index of the next entry.
+    pub fn next_index(&self) -> LogIndex {
+        self.next_index
     }
 
     /// Returns the total size of all segments.

@@ -8,7 +8,7 @@ use super::*;
 use crate::disk::{FailureKind, SimulatedDisk};
 
 const NODE: NodeId = NodeId(1);
-const SMALL: WalOptions = WalOptions { segment_bytes: 300, defects: Defects::NONE };
+const SMALL: WalOptions = WalOptions { must_exist: false, segment_bytes: 300, defects: Defects::NONE };
 
 fn entry(index: u64, term: u64, size_bytes: usize) -> Entry {
     let payload = match size_bytes {

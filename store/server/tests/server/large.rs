@@ -85,7 +85,7 @@ fn flip_a_bit_of(text: &str, file: &Path) {
 }
 
 #[test]
-fn a_node_exits_when_it_reads_a_damaged_value() {
+fn a_node_exits_when_it_reads_a_damaged_value_or_has_lost_its_log() {
     let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
     let start = || Node::start(&single_node_arguments(&address, directory.path()), false);
     let ctl = |words: &[&str]| {
@@ -104,5 +104,10 @@ fn a_node_exits_when_it_reads_a_damaged_value() {
         assert!(!ctl(&["--timeout-ms=2000", "get", &key(4)]));
         let (error, code) = node.fatal();
         assert!(code == 5 && error.starts_with("state-1.redb is damaged"), "{code}: {error}");
+
+        std::fs::write(directory.path().join("wal-0000000001-00000000000000000001.log"), "").unwrap();
+        assert_eq!(start().fatal().1, 5);
+        let (error, code) = start().fatal();
+        assert!(code == 5 && error.starts_with("the log is missing"), "{code}: {error}");
     });
 }

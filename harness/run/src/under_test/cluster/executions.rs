@@ -307,7 +307,10 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
 fn refuse_cached_pass(output: &str) -> Result<()> {
     for line in output.lines() {
         let task = line.strip_suffix(" FROM-CACHE").and_then(|path| path.rsplit(':').next());
-        let is_test = |task: &str| (task == "test" || task.ends_with("Test")) && !task.starts_with("compile");
+        let is_test = |task: &str| {
+            ["test", "integrationTest", "functionalTest", "jvmTest"].contains(&task)
+                || (task.starts_with("test") && task.ends_with("Test"))
+        };
         let remedy = if line.contains("(cached) PASSED") {
             "Bazel the option --nocache_test_results"
         } else if task.is_some_and(is_test) && !line.contains(":buildSrc:") {

@@ -118,11 +118,11 @@ impl Write for Chunks<'_> {
             remaining_bytes,
             blob: Bytes::copy_from_slice(chunk),
         };
-        let began = Instant::now();
+        let (began, patience) = (Instant::now(), std::mem::take(&mut self.patience));
         tokio::runtime::Handle::current()
-            .block_on(self.sender.send_timeout(Ok(response), self.patience))
+            .block_on(self.sender.send_timeout(Ok(response), patience))
             .map_err(|_| io::Error::other("the client reads the backup too slowly"))?;
-        self.patience = (self.patience + TIME_PER_CHUNK).saturating_sub(began.elapsed());
+        self.patience = (patience + TIME_PER_CHUNK).saturating_sub(began.elapsed());
         self.remaining_bytes = remaining_bytes;
         Ok(chunk.len())
     }

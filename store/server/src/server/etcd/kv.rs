@@ -58,7 +58,13 @@ impl KV for Etcd {
         {
             range.start = successor(last);
             selection.add(page)?;
-            page = page_of(self.read(selection.query(&range, revision), ReadMode::Local).await?.found)?;
+            page = match self.read(selection.query(&range, revision), ReadMode::Local).await?.found {
+                // The client has named no revision. etcd's clients repeat a read after this code.
+                Found::Problem(_) if request.revision <= 0 => {
+                    return Err(Status::unavailable("a compaction has overtaken the read. Try again"));
+                }
+                found => page_of(found)?,
+            };
         }
         selection.add(page)?;
         Ok(Response::new(selection.finish(self.header(first.revision))))

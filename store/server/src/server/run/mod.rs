@@ -87,7 +87,7 @@ impl Server {
         options.peers.values().try_for_each(|address| Remote::new(address, security).map(drop))?;
         let system = |action| move |source| StartError::System { action, source };
         let initial_members = if options.join { BTreeMap::new() } else { options.peers.clone() };
-        let OpenedDirectory { disk: real_disk, identity, lock } =
+        let OpenedDirectory { disk: real_disk, mut identity, lock } =
             data_dir::open(&options.data_dir, id, &initial_members, options.cluster_id)?;
         let mut options = options.clone();
         options.set_initial_members(&identity.members);
@@ -96,7 +96,9 @@ impl Server {
             Box::new(real_disk.with_failpoints(failpoints.clone())),
             Box::new(snapshot_disk.with_failpoints(failpoints.clone())),
             &options,
+            identity.has_log,
         )?;
+        identity.note_log(&options.data_dir)?;
         if !identity.has_initial_members(&initial_members) {
             check_members(&identity, &replica, &initial_members)?;
         }

@@ -101,7 +101,7 @@ fn a_range_may_be_larger_than_a_page() {
             client(node).put(key, vec![0; 2_000_000], TIMEOUT).await.unwrap();
         }
         assert_eq!(
-            shell(node, "etcdctl get a z --keys-only --sort-by CREATE --order DESCEND --limit 4"),
+            shell(node, "etcdctl get a z --sort-by CREATE --order DESCEND --limit 4 | tr -d '\\0'"),
             "b d e a"
         );
         assert!(shell(node, "! etcdctl del a z --prev-kv 2>&1").contains("nothing was changed"));

@@ -71,6 +71,12 @@ fn changes_of_the_members_that_could_not_be_undone_are_refused() {
     let leader = cluster.leader();
     let [up, down] = [1, 2].map(|offset| NodeId((leader as u64 + offset) % 3 + 1));
     cluster.cut = (4..70).map(NodeId).chain([down]).collect();
+    let since_ms = cluster.now_ms + 1;
+    cluster.advance(40);
+    assert_eq!(
+        [up, down].map(|id| cluster.replicas[leader].raft().is_in_doubt(&Remove { id }, since_ms)),
+        [true, false]
+    );
     cluster.advance(200);
     let mut change = |change| match cluster.call(leader, ClientRequest::Change(change)) {
         Reply::Ok(_) => Ok(()),
