@@ -106,6 +106,7 @@ mod tests {
     fn ratios_are_to_etcd_and_times_have_their_median() {
         let measured = |per_second| Measured {
             per_second,
+            per_cpu_second: Some(70.0),
             p50_us: 1500,
             p99_us: 20_000,
             written_bytes_per_put: Some(1000.4),
@@ -123,9 +124,9 @@ mod tests {
         let report = StoreReport { machine: "M".to_owned(), rows: vec![row], times };
         let text = markdown(&report);
         assert!(text.contains(
-            "| put | 3 | 64 | 256 B | labrys-store | 300 (3.0 ×) | 1.50 ms | 20 ms | 1000 B | 0 |"
+            "| put | 3 | 64 | 256 B | labrys-store | 300 (3.0 ×) | 70 | 1.50 ms | 20 ms | 1000 B | 0 |"
         ));
-        assert!(text.contains("| put | 3 | 64 | 256 B | etcd | 100 | 1.50 ms |"));
+        assert!(text.contains("| put | 3 | 64 | 256 B | etcd | 100 | 70 | 1.50 ms |"));
         assert!(text.contains("| failover | labrys-store | 3.00 ms | 20 ms | 0.50 × |"), "{text}");
     }
 
