@@ -26,11 +26,11 @@ const EXAMPLES: &str = "\
 Options that you leave unset are randomized; with --swarm false they keep fixed defaults.
 
 Examples:
-  labrys test --swarm false --defect follower-read  catch a known bug in the built-in Raft store
+  labrys test --swarm false --defect follower-read  catch a defect of the reference store
   labrys test --system etcd --test-count 10         test etcd ten times, with randomized faults
   labrys check history.edn                          check a history from Jepsen
 
-`labrys COMMAND -h` shows the common options, and --help shows all.
+`labrys COMMAND -h` shows the common options, --help all, and `labrys help COMMAND` their details.
 Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage or input error, 255 harness or environment failure.";
 
 /// Tests distributed systems for consistency under faults
@@ -49,7 +49,7 @@ enum Command {
     System(commands::system::Arguments),
     /// Run a system deterministically, on virtual time: the same seed gives the same run
     Sim(Box<commands::sim::Arguments>),
-    /// Reduce a failing run to a smaller one with the same violation, and find its cause
+    /// Reduce an invalid run to a smaller one with the same violation, and find its cause
     Shrink(Box<commands::shrink::Arguments>),
     /// Replay a simulated run up to some time, and look at its files and processes there
     Inspect(commands::inspect::Arguments),
@@ -77,7 +77,14 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let parsed = command().try_get_matches_from(std::env::args_os()).and_then(|matches| {
+    let parser = command();
+    #[cfg(target_os = "linux")]
+    let parser = if std::env::args_os().any(|word| word == "--help") {
+        commands::help::condense(parser)
+    } else {
+        parser
+    };
+    let parsed = parser.try_get_matches_from(std::env::args_os()).and_then(|matches| {
         if has_json(&matches) {
             output::keep_for_json();
         }

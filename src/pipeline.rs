@@ -132,7 +132,7 @@ impl Pipeline<'_> {
         suites.iter_mut().for_each(|suite| suite.report = from_here(&suite.report));
         suites.push(Suite::failed(
             "labrys",
-            "the command has not finished. If it was interrupted, add --resume to go on",
+            "the command has not finished. If it was interrupted, add --resume to continue",
         ));
         self.write_files(&suites, |file| file.symlink_metadata().ok().is_none_or(|it| it.is_file()))
     }

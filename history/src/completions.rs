@@ -19,7 +19,7 @@ use crate::functions::{argument_of, can_be_transaction, is_update, only_returns,
 use crate::history::is_invocation;
 use crate::order::RawEvents;
 use crate::shapes::{Shapes, says_ok};
-use crate::{Details, Event, EventKind, Outcome, Process, ReadOptions, Step, Value, code, is_read};
+use crate::{Details, Event, EventKind, MicroOp, Outcome, Process, ReadOptions, Value, code, is_read};
 
 /// Extra field that is set to false on a read of nil if the response explicitly said that the key is absent.
 pub const FOUND: &str = "found";
@@ -184,11 +184,11 @@ fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String>
     if let Some(step) = completion.value.as_sequence().unwrap_or_default().iter().find(lacks_result) {
         return Err(format!("expected the result of {}, as null if it found nothing", visible(step)));
     }
-    let mut completed = Step::all_in(&completion.value);
-    let is_same = |a: Step<'_>, b: Step<'_>| {
+    let mut completed = MicroOp::all_in(&completion.value);
+    let is_same = |a: MicroOp<'_>, b: MicroOp<'_>| {
         a.f == b.f && a.key == b.key && (a.f == "r" || a.value == b.value || a.value.is_nil())
     };
-    match Step::all_in(&invocation.value).find(|invoked| !completed.any(|step| is_same(*invoked, step))) {
+    match MicroOp::all_in(&invocation.value).find(|invoked| !completed.any(|step| is_same(*invoked, step))) {
         Some(missing) => Err(format!(
             "expected the completion to have the micro-operation {} of its invocation",
             visible(missing.to_value())

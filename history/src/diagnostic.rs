@@ -17,16 +17,16 @@ impl Diagnostic {
 
 /// Returns untrusted text in a form that is safe to show in a message: its first 40 characters, with control characters escaped.
 pub(crate) fn visible(text: impl std::fmt::Display) -> String {
-    const LONGEST: usize = 40;
+    const MAX_CHARACTERS: usize = 40;
     let (text, mut shown) = (text.to_string(), String::new());
-    for c in text.chars().take(LONGEST) {
+    for c in text.chars().take(MAX_CHARACTERS) {
         if c.is_control() {
             shown.extend(c.escape_debug());
         } else {
             shown.push(c);
         }
     }
-    if text.chars().nth(LONGEST).is_some() {
+    if text.chars().nth(MAX_CHARACTERS).is_some() {
         shown.push('…');
     }
     shown

@@ -65,7 +65,7 @@ pub(crate) fn is_update(f: &str) -> bool {
 
 /// A micro-operation of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Step<'v> {
+pub struct MicroOp<'v> {
     /// `r`, `w` or `append`.
     pub f: &'static str,
     /// The key.
@@ -74,10 +74,10 @@ pub struct Step<'v> {
     pub value: &'v Value,
 }
 
-impl<'v> Step<'v> {
+impl<'v> MicroOp<'v> {
     /// Parses `[f key value]` or `[f key]`.
     #[must_use]
-    pub fn parse(step: &'v Value) -> Option<Step<'v>> {
+    pub fn parse(step: &'v Value) -> Option<MicroOp<'v>> {
         let (f, key, value) = match step.as_sequence()? {
             [f, key] => (f, key, &Value::Nil),
             [f, key, value] => (f, key, value),
@@ -89,12 +89,12 @@ impl<'v> Step<'v> {
             "append" => "append",
             _ => return None,
         };
-        Some(Step { f, key, value })
+        Some(MicroOp { f, key, value })
     }
 
     /// Returns the micro-operations of a transaction. The iterator is empty for any other value.
-    pub fn all_in(transaction: &'v Value) -> impl Iterator<Item = Step<'v>> {
-        transaction.as_sequence().unwrap_or_default().iter().filter_map(Step::parse)
+    pub fn all_in(transaction: &'v Value) -> impl Iterator<Item = MicroOp<'v>> {
+        transaction.as_sequence().unwrap_or_default().iter().filter_map(MicroOp::parse)
     }
 
     /// Returns the micro-operation in Elle's notation.
@@ -108,13 +108,13 @@ impl<'v> Step<'v> {
 pub(crate) fn is_transaction(value: &Value) -> bool {
     value
         .as_sequence()
-        .is_some_and(|steps| !steps.is_empty() && steps.iter().all(|step| Step::parse(step).is_some()))
+        .is_some_and(|steps| !steps.is_empty() && steps.iter().all(|step| MicroOp::parse(step).is_some()))
 }
 
 /// Returns whether an operation with the function `f` and this value can be a transaction. Jepsen's workloads call a transaction that only
 /// reads a `read`, and one that writes a `write` or an `append`.
 pub(crate) fn can_be_transaction(f: &str, value: &Value) -> bool {
-    let only_reads = || Step::all_in(value).all(|step| step.f == "r");
+    let only_reads = || MicroOp::all_in(value).all(|step| step.f == "r");
     is_transaction(value)
         && match standard(f) {
             None | Some("txn") => true,

@@ -97,7 +97,7 @@ impl Shapes {
             self.no_expected.add(!recorded.expected, origin);
         }
         if !(stores_argument(f) || matches!(&**f, "create" | "acquire")) {
-            let only_writes = f == "txn" && crate::Step::all_in(argument).all(|step| step.f != "r");
+            let only_writes = f == "txn" && crate::MicroOp::all_in(argument).all(|step| step.f != "r");
             if !is_update(f) && !only_writes && recorded.result && (recorded.result_field || !result.is_nil())
             {
                 shape.result_field.add(recorded.result_field, origin);

@@ -55,8 +55,9 @@ pub use poll::Timeouts;
 pub use tap::Tap;
 pub use types::{
     ActiveFault, ClockChange, Condition, Cut, DiskFault, DiskKind, Effect, Evidence, Failure, Family, Fault,
-    FaultReport, Group, InjectedFault, Limit, LimitMechanism, Link, LinkFault, Lost, MembershipChange,
-    MessageAction, MessagePoint, NodeFailure, Nodes, Observation, Outcome, PartitionShape, PlannedCut,
-    PointAction, PowerLoss, Quantity, Request, ResourceFault, RestartData, Schedule, ScheduleWriter,
-    Scheduled, Step, SweepAction, SweepPoint, Target, Trigger, TriggerEvent, is_reserved, read_schedule,
+    FaultReport, Group, InjectedFault, InjectionPhase, Limit, LimitMechanism, Link, LinkFault, Lost,
+    MembershipChange, MessageAction, MessagePoint, NodeFailure, Nodes, Observation, Outcome, PartitionShape,
+    PlannedCut, PointAction, PowerLoss, Quantity, Request, ResourceFault, RestartData, Schedule,
+    ScheduleWriter, Scheduled, SweepAction, SweepPoint, Target, Trigger, TriggerEvent, is_reserved,
+    read_schedule,
 };

@@ -1,6 +1,6 @@
-//! [`Cause`]: which faults a failure needs, and when it became inevitable.
+//! [`Cause`]: which faults a violation needs, and when it became inevitable.
 //!
-//! The evidence is *continuations*: runs that replay the failing one up to some time, and go on with another seed. All times are those of
+//! The evidence is *continuations*: runs that replay the failing one up to some time, and continue with another seed. All times are those of
 //! the history of that failing run.
 
 use maud::{Markup, PreEscaped, html};
@@ -13,26 +13,27 @@ use crate::page::sections::head;
 use crate::plots::{LINES, SHADES, mesh, picture, seconds, text as text_style};
 use crate::report::ReportError;
 
-/// Least number of failures with a fault, from which their absence without it is not taken for chance. If the fault makes no
-/// difference, five failures all fall on its side at most once in 32 times.
-const LEAST_FAILURES: u64 = 5;
+/// Minimum number of invalid continuations with a fault, against none without it, for the fault to count as
+/// needed. If it made no difference, all five would fall on its side at most once in 32 times.
+const MIN_FAILURES: u64 = 5;
 const PLOT_HEIGHT_PX: u32 = 240;
 
-/// The cause of a failure.
+/// The cause of a violation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
-    /// The failure, as a sentence.
+    /// The violation, as a sentence.
     pub failure: String,
-    /// When it showed, or else the end of the run.
+    /// When the violation became visible, or else the end of the run.
     pub shown_ns: u64,
     /// The faults that began before that, in order.
     pub faults: Vec<Suspect>,
-    /// By time: how often it fails if all faults end then.
+    /// For each time, how often the violation occurs if all faults stop then.
     pub curve: Vec<(u64, Rate)>,
-    /// Whether the failure is still unlikely when it becomes possible. The moment is then where it becomes certain.
+    /// Whether the violation is still unlikely when it becomes possible. The moment is then where it becomes
+    /// certain.
     #[serde(default)]
     pub is_gradual: bool,
-    /// What the failure assumes of a power cut, as a sentence.
+    /// The behaviour of a power cut that the violation depends on, as a sentence.
     pub assumption: Option<String>,
     /// The report of the run that the times refer to, relative to this report. `None` if it is this one.
     pub report: Option<String>,
@@ -51,14 +52,6 @@ impl Rate {
     #[must_use]
     pub fn is_likely(self) -> bool {
         self.failed >= self.runs.div_ceil(2).max(1)
-    }
-
-    /// Says how many have not failed.
-    fn avoided(self) -> String {
-        match self.runs.saturating_sub(self.failed) {
-            0 => format!("none of {}", self.runs),
-            passed => format!("{passed} of {}", self.runs),
-        }
     }
 
     fn percent(self) -> f64 {
@@ -90,18 +83,18 @@ pub struct Suspect {
 }
 
 impl Suspect {
-    /// Returns whether the failure needs it, or `None` if the continuations do not tell.
+    /// Returns whether the violation needs it, or `None` if the continuations do not tell.
     #[must_use]
     pub fn is_needed(&self) -> Option<bool> {
         match (self.with.failed, self.without) {
             _ if self.fails_without == Some(true) => Some(false),
             (_, Rate { failed: 1.., .. }) => Some(false),
-            (LEAST_FAILURES.., Rate { runs, .. }) if runs >= self.with.runs => Some(true),
+            (MIN_FAILURES.., Rate { runs, .. }) if runs >= self.with.runs => Some(true),
             _ => None,
         }
     }
 
-    fn finding(&self) -> &'static str {
+    fn conclusion(&self) -> &'static str {
         match self.is_needed() {
             Some(true) => "needed",
             Some(false) => "not needed",
@@ -113,7 +106,7 @@ impl Suspect {
     fn evidence(&self) -> String {
         let Suspect { with, without, .. } = self;
         match self.fails_without {
-            None => "No time was left.".to_owned(),
+            None => "The budget ran out before this fault was tested.".to_owned(),
             Some(true) => "The run also fails without it.".to_owned(),
             Some(false) if without.failed > 0 => {
                 "With another seed, the run also fails without it.".to_owned()
@@ -132,8 +125,8 @@ impl Suspect {
 /// Formats it as a line for the terminal.
 impl std::fmt::Display for Suspect {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (finding, what) = (self.finding(), shortened(&self.what, 100));
-        write!(out, "  {finding:<10}  {}  {what}. {}", time(self.from_ns), self.evidence())
+        let (conclusion, what) = (self.conclusion(), shortened(&self.what, 100));
+        write!(out, "  {conclusion:<10}  {}  {what}. {}", time(self.from_ns), self.evidence())
     }
 }
 
@@ -142,8 +135,8 @@ fn time(time_ns: u64) -> String {
 }
 
 impl Cause {
-    /// Returns the neighbouring points of the curve between which the failure has become possible, or if it [is gradual](Cause::is_gradual),
-    /// certain.
+    /// Returns the neighbouring points of the curve between which the violation has become possible, or if it
+    /// [is gradual](Cause::is_gradual), certain.
     #[must_use]
     pub fn moment(&self) -> Option<[(u64, Rate); 2]> {
         let (before, after) = self.curve.split_at(self.points_before_the_moment());
@@ -160,19 +153,17 @@ impl Cause {
         }
     }
 
-    /// Says when the failure became inevitable.
+    /// Says when the violation became inevitable.
     #[must_use]
     pub fn describe_moment(&self) -> String {
         match (self.moment(), self.curve.first()) {
             (Some([(from_ns, before), (to_ns, after)]), _) => {
                 let (from, to, shown) = (time(from_ns), time(to_ns), time(self.shown_ns));
                 let degree = if after.failed == after.runs { "inevitable" } else { "likely" };
-                let how = if self.faults.is_empty() { "with other timing" } else { "without faults" };
+                let how = if self.faults.is_empty() { "Timing changed" } else { "Faults stopped" };
                 format!(
                     "It became {degree} between {from} and {to}, and showed at {shown}. \
-                     Going on {how} avoids it in {} tries from {from}, but in {} from {to}.",
-                    before.avoided(),
-                    after.avoided(),
+                     {how} at {from}: {before} runs fail. At {to}: {after} fail."
                 )
             }
             (None, Some((0, rate))) if rate.is_likely() => {
@@ -187,7 +178,7 @@ impl Cause {
         }
     }
 
-    /// Plots how often the failure still occurs, over the time at which all faults end.
+    /// Plots how often the violation still occurs, over the time at which all faults end.
     pub(crate) fn svg(&self) -> Result<String, ReportError> {
         let title = "Runs that still fail if all faults end at this time";
         let last_ns = self.curve.iter().map(|point| point.0).fold(self.shown_ns, u64::max);
@@ -219,16 +210,16 @@ impl Cause {
             p { (shortened(&self.failure, 400)) }
             p.soft {
                 "From runs that replay "
-                @if let Some(path) = &self.report { a href=(encoded_path(path)) { "a simulated run with this failure" } } @else { "this run" }
-                " up to some time, and go on with another seed. The times are those of that run."
+                @if let Some(path) = &self.report { a href=(encoded_path(path)) { "a simulated run with this violation" } } @else { "this run" }
+                " up to some time, and continue with another seed. The times are those of that run."
             }
             @if !self.faults.is_empty() {
                 div.scroll { table {
-                    thead { (head(&["fault", "interval", "finding", "evidence"])) }
+                    thead { (head(&["fault", "interval", "conclusion", "evidence"])) }
                     tbody { @for fault in &self.faults { tr {
                         td { (shortened(&fault.what, 200)) }
                         td { (time(fault.from_ns)) " – " (time(fault.to_ns)) }
-                        td { strong { (fault.finding()) } }
+                        td { strong { (fault.conclusion()) } }
                         td { (fault.evidence()) }
                     } } }
                 } }

@@ -26,11 +26,13 @@ const ROW_BYTES: usize = 50;
 /// String length limits in characters, tried in order until all operations fit the budget. Values can keep growing during a run, as the
 /// lists of an append workload do.
 const LENGTH_LIMITS: [usize; 3] = [400, 160, 60];
-/// This many of the most important operations always have the longest limit.
+/// Number of top-ranked operations that always get the longest limit, so that those near a violation stay
+/// readable.
 const UNCUT_OPERATIONS: usize = 500;
 /// Maximum number of intervals in the states of all nodes. Each takes about 60 bytes.
 const SPANS_LIMIT: usize = 2_000;
-/// Number of linearization steps, and of operations in flight, that the violations after the first one share.
+/// Total number of linearization steps, and of operations in flight, for all violations after the first. It
+/// bounds the page's size.
 const SHARED_STEPS: usize = 4_000;
 /// Maximum number of violations that the timeline can select.
 pub(crate) const VIOLATIONS_LIMIT: usize = 200;

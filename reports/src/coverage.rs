@@ -1,4 +1,4 @@
-//! Shows the verdict's account of what a run tested. [`crate::scope`] lists its gaps.
+//! Formats the verdict's coverage: what a run tested. [`crate::scope`] lists what it did not.
 
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
         .collect()
 }
 
-/// Returns the account of a family of faults, if the verdict has one.
+/// Returns the coverage of a family of faults, if the verdict has it.
 pub(crate) fn of_family<'a>(facts: &Facts<'a>, family: &str) -> Option<&'a FaultCoverage> {
     facts.inputs.verdict.coverage.as_ref()?.faults.get(family)
 }

@@ -171,6 +171,7 @@ pub(crate) fn shortened(text: &str, limit: usize) -> String {
 
 /// Returns the first `limit` characters of `text`, followed by the number of omitted characters, unless that is no shorter.
 pub(crate) fn truncated(text: &str, limit: usize) -> String {
+    /// Approximate length of the note that replaces the omitted text.
     const NOTE_CHARS: usize = 20;
     match text.char_indices().nth(limit).filter(|(end, _)| text[*end..].chars().nth(NOTE_CHARS).is_some()) {
         None => text.to_owned(),

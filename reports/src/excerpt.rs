@@ -1,5 +1,5 @@
-//! Decides what the page of a long run holds: whatever is closest to the findings, or without any, to the start and the end of the run.
-//! O(n log n).
+//! Selects what the page of a long run includes: whatever is closest to the violations or, if there are none,
+//! to the start and the end of the run. O(n log n).
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,14 @@ use crate::violations::find;
 
 /// Maximum number of faults that are listed, and drawn in the timeline. Each takes about 600 bytes.
 pub(crate) const FAULTS_LIMIT: usize = 500;
-/// The page holds this many times more operations around the finding that it opens on than around each other one.
+/// The page includes this many times more operations around the first violation than around each other one,
+/// because that is where the reader starts.
 const LEADING_WEIGHT: u64 = 8;
 
 /// An interval of times or positions, including both ends.
 pub(crate) type Interval = (u64, u64);
 
-/// Returns the proofs of the findings that the timeline can select.
+/// Returns the proofs of the violations that the timeline can select.
 pub(crate) fn proofs<'f>(facts: &'f Facts<'_>) -> impl Iterator<Item = &'f Proof> {
     let violations = facts.violations.iter().take(VIOLATIONS_LIMIT).map(|violation| &violation.shown);
     violations.chain(facts.statements.iter().map(|statement| &statement.proof))
@@ -32,14 +33,14 @@ fn times_of(facts: &Facts<'_>, proof: &Proof) -> impl Iterator<Item = u64> {
 
 /// The times or positions around which the page holds everything.
 pub(crate) struct Focus {
-    /// Those of the finding that the page opens on. Sorted.
+    /// The points of the violation that the page opens on. Sorted.
     leading: Vec<u64>,
-    /// Sorted.
+    /// The points of all violations. Sorted.
     all: Vec<u64>,
 }
 
 impl Focus {
-    /// Returns the times of all findings.
+    /// Returns the times of all violations.
     pub fn of(facts: &Facts<'_>) -> Focus {
         let focus = Focus::on(facts, proofs(facts));
         if focus.all.is_empty() { Focus { leading: Vec::new(), all: vec![0, facts.end_ns] } } else { focus }
@@ -110,11 +111,11 @@ impl Focus {
 /// A part of a list.
 pub(crate) struct Excerpt<T> {
     pub kept: Vec<T>,
-    /// Times that cover everything else.
+    /// Intervals that cover the omitted items.
     pub gaps: Vec<Interval>,
 }
 
-/// Returns the positions of the `limit` faults that are closest to the findings.
+/// Returns the positions of the `limit` faults that are closest to the violations.
 pub(crate) fn faults(facts: &Facts<'_>, limit: usize) -> Excerpt<usize> {
     let interval = |at: &usize| (facts.faults[*at].apply_ns, facts.faults[*at].end_ns(facts.end_ns));
     Focus::of(facts).closest(0..facts.faults.len(), limit, interval)
@@ -158,7 +159,7 @@ pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
         }
     }
     let mut ranked: Vec<usize> = (0..distances.len()).collect();
-    // With a coarse clock, thousands of operations have one distance.
+    // Break ties by position, because with a coarse clock thousands of operations have the same distance.
     let in_order = Focus {
         leading: Vec::new(),
         all: ranked.iter().filter(|at| is_proof[**at]).map(|at| *at as u64).collect(),

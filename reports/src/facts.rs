@@ -150,6 +150,7 @@ impl<'a> Facts<'a> {
     /// Returns the last few faults that hit `nodes` and had ended before `proof` begins, in order. The damage that a fault does can
     /// outlast it.
     pub fn earlier_faults(&self, proof: &Proof, nodes: &BTreeSet<String>) -> Vec<&Fault> {
+        /// Older faults are less likely to matter, and would lengthen the summary.
         const NAMED: usize = 3;
         let mut earlier = self.faults_during(0, proof.from_ns);
         earlier.retain(|fault| {
@@ -211,7 +212,7 @@ impl<'a> Facts<'a> {
             (Validity::Unknown, None) if verdict.checks.is_empty() => "Nothing was checked.".to_owned(),
             (Validity::Unknown, None) => "A check could not be decided and gave no reason.".to_owned(),
             (Validity::Invalid, None) => self.violations.first().map_or_else(
-                || "A check failed and gave no reason.".to_owned(),
+                || "A check found a violation and gave no reason.".to_owned(),
                 |violation| violation.proof.what.clone(),
             ),
         }

@@ -5,8 +5,8 @@ use labrys_history::History;
 use serde::{Deserialize, Serialize};
 
 use crate::cause::Cause;
-use crate::problem::Problem;
 use crate::story::Story;
+use crate::violation_summary::ViolationSummary;
 
 /// Everything that a report depends on.
 #[derive(Clone, Copy, Debug)]
@@ -58,12 +58,12 @@ pub struct RunDescription {
     pub files: Vec<(String, String)>,
     /// Versions of Labrys, the system under test and the kernel, as (name, version).
     pub versions: Vec<(String, String)>,
-    /// The cause of the failure, if `labrys shrink` has looked for it. Only the HTML report reads it.
+    /// The cause of the violation, if `labrys shrink` has looked for it. Only the HTML report reads it.
     pub cause: Option<Cause>,
-    /// The story of the failure, if the run was simulated.
+    /// The story of the violation, if the run was simulated.
     pub story: Option<Story>,
     /// Why the run is not valid.
-    pub problems: Vec<Problem>,
+    pub violations: Vec<ViolationSummary>,
 }
 
 /// A log file of a node.

@@ -14,7 +14,8 @@ use crate::describe::display_name;
 
 /// Maximum number of clients that get a lane each, if their number is not configured.
 const CLIENTS_LIMIT: usize = 200;
-/// This many processes are too few to tell Jepsen's numbering from chance. It is Jepsen's default number of clients.
+/// With this many processes or fewer, a match with Jepsen's numbering may be chance. It is Jepsen's default
+/// number of clients.
 const FEW_PROCESSES: usize = 5;
 
 /// The lane assignment of all client operations.

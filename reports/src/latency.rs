@@ -20,7 +20,7 @@ const QUANTILES_HEIGHT_PX: u32 = 230;
 /// Maximum number of points for `ok`, `fail` and `info`. A point costs about 100 bytes of SVG, or twice that for the cross of a `fail`.
 /// `fail` and `info` have larger markers, so they get lower limits in order not to hide the `ok` points.
 const POINTS_LIMITS: [usize; 3] = [6_000, 1_000, 800];
-/// Number of time windows for quantiles.
+/// Number of time windows for quantiles. More would show finer detail, but have fewer samples each.
 const WINDOWS: u64 = 60;
 const QUANTILES: [(f64, &str); 4] = [(0.5, "median"), (0.95, "p95"), (0.99, "p99"), (1.0, "max")];
 

@@ -26,7 +26,8 @@ const EVENTS_LIMIT: usize = 1_000;
 const VIOLATIONS_LIMIT: usize = 10;
 /// Maximum length of a line, in characters.
 const LINE_LIMIT: usize = 400;
-/// A timestamp must start within this many bytes of the start of its line.
+/// A timestamp must start within this many bytes of the start of its line. A later one is more likely to be
+/// part of the message.
 const TIMESTAMP_WITHIN: usize = 120;
 /// Timestamp formats, in order: RFC 3339; PostgreSQL, MariaDB and Log4j; Go; Redis.
 const FORMATS: [&str; 4] =

@@ -81,7 +81,7 @@ pub(crate) struct Sources<'a> {
     pub end_ns: u64,
 }
 
-/// Returns the first 200 exits that were expected, or that were not, each with the name of its node.
+/// Returns the first 200 expected exits, or unexpected ones, each with the name of its node.
 fn exits(history: &History, are_expected: bool) -> impl Iterator<Item = (&Event, String, bool)> {
     let exits = observations(history).filter_map(move |(event, seen)| {
         let Observation::Exit { node, expected, is_restarted, .. } = seen else { return None };
@@ -189,6 +189,7 @@ impl Nodes {
 
     /// After an unexpected exit, a node counts as down until it serves an operation or its policy or a later fault restarts it.
     fn add_crashes(&mut self, sources: &Sources<'_>) {
+        /// How long a node is shown as down if its restart policy brings it back.
         const RESTART_DELAY_NS: u64 = 1_000_000_000;
         self.add_exits_during_disk_faults(sources);
         for (exit, name, is_restarted) in exits(sources.history, false) {

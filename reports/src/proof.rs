@@ -11,7 +11,7 @@ use labrys_history::{History, Operation};
 use crate::describe::{count, display_name, sentence, shortened};
 use crate::violations::find;
 
-/// Maximum number of operations in a proof.
+/// Maximum number of operations in a proof. A longer proof is too hard to follow as a diagram.
 pub(crate) const OPERATIONS_LIMIT: usize = 12;
 /// Number of operations that are kept when a counterexample exceeds [`OPERATIONS_LIMIT`].
 const ABRIDGED_OPERATIONS: usize = 6;
@@ -225,7 +225,7 @@ pub(crate) fn statements<'a>(
         let named = names.iter().map(|(index, name)| (*index, Some(name.as_str()), Part::Premise));
         // No transaction of a cycle is more at fault than the others.
         let last = if names.is_empty() { events.iter().max_by_key(|index| time_of(index)) } else { None };
-        // Nor is one of several operations that overlap.
+        // Likewise, do not single out one of several overlapping operations.
         let began_ns = last
             .and_then(|last| find(operations, *last))
             .map(|position| operations[position].invoke_time_ns());

@@ -47,7 +47,7 @@ pub struct Rendered {
     pub clock_svg: Option<String>,
     /// The sum of the balances over time, if the workload is a bank.
     pub total_svg: Option<String>,
-    /// How likely the failure is over time, if its cause is known.
+    /// How likely the violation is over time, if its cause is known.
     pub cause_svg: Option<String>,
 }
 

@@ -26,7 +26,7 @@ pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
             (!reading.reason.is_empty()).then(|| ("  because", shortened(&reading.reason, SENTENCE_LIMIT))),
         );
     }
-    // The first gap is the reason of the check `coverage`, if it is decisive.
+    // If the check `coverage` decided the verdict, its reason already states the first gap.
     let gaps = verdict.coverage.iter().flat_map(|coverage| {
         coverage.gaps.iter().skip(usize::from(coverage.gaps.first().is_some_and(Gap::is_decisive)))
     });

@@ -148,7 +148,7 @@ fn title(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     let has_table = verdict.validity == Validity::Valid && !listed_checks(verdict).is_empty();
     let reason = if has_table { "Every check passed.".to_owned() } else { facts.reason() };
     let _ = writeln!(out, "{line}\n  {reason}");
-    for note in crate::problem::notes(&run.problems) {
+    for note in crate::violation_summary::notes(&run.violations) {
         let _ = writeln!(out, "  {note}");
     }
 }
@@ -163,7 +163,7 @@ fn listed_checks(verdict: &Verdict) -> Vec<&CheckVerdict> {
     // The statistics check is only worth a line when it fails. Violations have their own lines, and then passed checks do not matter.
     let is_shown = |check: &&CheckVerdict| match check.validity {
         Validity::Valid => !is_invalid && check.checker != Statistics::NAME,
-        // A run that was stopped after its violation has of course left things out.
+        // Incomplete coverage is expected if the run stopped at its violation.
         Validity::Unknown => !(is_invalid && was_stopped && check.checker == coverage::NAME),
         Validity::Invalid => false,
     };

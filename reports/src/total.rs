@@ -10,7 +10,7 @@ use crate::facts::Facts;
 use crate::plots::{OUTCOME_COLOURS, Panel, chart, picture, rounded, seconds, seconds_range};
 use crate::report::ReportError;
 
-/// Reads that fall into the same cell of this grid share one point.
+/// Reads that fall into the same cell of this grid share one point. That bounds the size of the SVG.
 const GRID: (f64, f64) = (250.0, 40.0);
 
 /// Returns `None` unless the history has transfers and reads of balances.

@@ -259,7 +259,7 @@ fn the_index_sorts_filters_and_groups_runs() {
             seed: Some(seed),
             workload: if seed.is_multiple_of(2) { "bank" } else { HOSTILE }.to_owned(),
             validity: Some(if is_invalid { Validity::Invalid } else { Validity::Valid }),
-            problems: Vec::from_iter(is_invalid.then(|| labrys_reports::Problem {
+            violations: Vec::from_iter(is_invalid.then(|| labrys_reports::ViolationSummary {
                 message: HOSTILE.to_owned(),
                 known: Some(HOSTILE.to_owned()),
                 ..Default::default()

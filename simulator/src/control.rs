@@ -1,10 +1,11 @@
-//! Requests from a program inside to the supervisor.
+//! Requests from a traced program to the supervisor.
 //!
-//! A request is `readlink` of [`PREFIX`] followed by the request as JSON, and the reply is the link's target, which is JSON too. That is one
-//! ordinary system call, which any language can make, and it takes effect at a point that the seed determines.
+//! A request is a `readlink` of [`PREFIX`] followed by the request as JSON. The reply is the link's target,
+//! also JSON. Any language can make this system call, and it takes effect at a deterministic point.
 //!
-//! Only the first process and its descendants may send requests. A process loses that right for good, also for its future children, when
-//! it executes another file than the first program, executes anything on another machine, or asks for a mount namespace.
+//! Only the first process and its descendants may send requests. A process loses that right permanently, as
+//! do its future children, when it executes a file other than the first program, executes anything on another
+//! machine, or creates a mount namespace.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,54 +23,62 @@ pub const PREFIX: &str = "/labrys-simulator/";
 #[serde(rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "the variants document their fields")]
 pub enum Request {
-    /// Moves the calling thread to the machine with this address, which is created if it is new. Threads and processes start on the machine
-    /// of their creator. Each machine has its own ports, clock and random numbers. Replies with the bits of the address of the
-    /// thread's former machine.
+    /// Moves the calling thread to the machine with this address, which is created if it is new. Threads and
+    /// processes start on the machine of their creator. Each machine has its own ports, clock and random
+    /// numbers. Replies with the bits of the address of the thread's former machine.
     Join(Ipv4Addr),
-    /// Impairs the traffic from each address in `from` to each in `to`. Replaces an earlier rule of the same name.
+    /// Impairs the traffic from each address in `from` to each in `to`. Replaces an earlier rule of the same
+    /// name.
     Impair { name: String, from: Vec<Ipv4Addr>, to: Vec<Ipv4Addr>, impairment: Impairment },
-    /// Replies with the number of segments that the rule has affected. Fails with `ENOENT` if there is no such rule.
+    /// Replies with the number of segments that the rule has affected. Fails with `ENOENT` if there is no
+    /// such rule.
     Affected(String),
     /// Removes the rule, if it exists.
     Repair(String),
-    /// Sets the wall clock of a machine to the true time plus `offset_ns`. From now on, all its clocks gain `drift_ppm` microseconds a
-    /// second, which must be more than -1,000,000.
+    /// Sets the wall clock of a machine to the true time plus `offset_ns`. From now on, all its clocks gain
+    /// `drift_ppm` microseconds a second, which must be more than -1,000,000.
     SetClock { machine: Ipv4Addr, offset_ns: i64, drift_ppm: i64 },
     /// Replies with the wall clock of a machine minus the true time, in nanoseconds.
     ClockOffset(Ipv4Addr),
-    /// Makes a machine forget its connections without telling its peers, as a power cut does. Its processes must be stopped, and are
-    /// to be killed next.
+    /// Makes a machine forget its connections without telling its peers, as a power cut does. Its processes
+    /// must be stopped, and are to be killed next.
     ForgetConnections(Ipv4Addr),
     /// Replies with a list of what is [missing](crate::Summary::missing) so far.
     Missing,
-    /// Replies with the exit code of a process that has ended, or 128 plus the signal that killed it. Fails with `ENOENT` if it has not.
+    /// Replies with the exit code of a process that has ended, or 128 plus the signal that killed it. Fails
+    /// with `ENOENT` if it has not.
     ExitOf(i32),
-    /// Starts a [device](crate::device) whose output goes to a file, and waits until it is ready or has ended.
+    /// Starts a [device](crate::device) whose output goes to a file, and waits until it is ready or has
+    /// ended.
     StartDevice { command: Vec<String>, output: PathBuf },
-    /// From now on, a segment between two nodes and a sync take about so much longer.
+    /// Sets the mean extra latency of each segment between two nodes, and of each disk sync.
     SetLatency { link_us: u32, sync_us: u32 },
-    /// Replies with the answer of the [referee](crate::Config::referee). Nothing runs meanwhile, and no virtual time passes.
-    AskReferee,
-    /// Gives all devices a tick now.
+    /// Replies with the answer of the [online checker](crate::Config::online_checker). Nothing runs
+    /// meanwhile, and no virtual time passes.
+    #[serde(rename = "ask-referee")]
+    AskOnlineChecker,
+    /// Sends [`Notice::Tick`](crate::device::Notice::Tick) to all devices now.
     Tick,
-    /// Says that the workload begins, although the origin is still to come. See [`Watch::Prelude`](crate::probe::Watch::Prelude).
+    /// Marks the start of the part of the workload that precedes [`Request::Origin`]. See
+    /// [`Watch::Prelude`](crate::probe::Watch::Prelude).
     Prelude,
-    /// Makes the present the origin of the times of [probes](crate::probe).
+    /// Makes the current time the zero from which [probes](crate::probe) measure time.
     Origin,
-    /// Replies with the number at this position in the note of the run's [branch](crate::probe::Branch). Fails with `ENOENT` if there is
-    /// none, as before the branch.
+    /// Replies with the element at this index of [`Branch::note`](crate::probe::Branch::note). Fails with
+    /// `ENOENT` if the index is out of range or the branch has not begun.
     Note(usize),
     /// Replies with the machines to which a machine has connected or sent a datagram.
     Peers(Ipv4Addr),
-    /// Replies with a number for each machine, which grows when a process there runs or ends. It does not count writes,
-    /// since one more line in a log must not change what the caller does.
+    /// Replies with an activity counter for each machine, which grows when a process there is scheduled or
+    /// exits. It does not count writes, because an added log line must not change what the caller does.
     Changes,
     /// Replies with the bytes of data that other addresses have sent to this one.
     BytesTo(Ipv4Addr),
-    /// Says which role the machine with this address has. From now on, the kinds of messages that it sends to other roles are appended to
-    /// `log`, each at most once a second. A line is e.g. `app to db: COMMIT`.
+    /// Says which role the machine with this address has. From now on, the kinds of messages that it sends to
+    /// other roles are appended to `log`, each at most once a second. A line is e.g. `app to db: COMMIT`.
     Role { address: Ipv4Addr, role: String, log: Option<PathBuf> },
-    /// From now on, appends each [message](crate::message::Message) between roles to this file, as a line of JSON. `None` ends that.
+    /// From now on, appends each [message](crate::message::Message) between roles to this file, as a line of
+    /// JSON. `None` ends that.
     Journal(Option<PathBuf>),
     /// Arms a trap. Of those with the same name, only the first to be reached fires. `Repair` disarms them.
     Arm(Trap),
@@ -77,11 +86,13 @@ pub enum Request {
     Fired(String),
     /// Fails with `ENOENT` unless a trap has killed this daemon.
     KilledByTrap(i32),
-    /// Gives slow points to each process of a node as soon as it has threads. Otherwise only those that have run for a while get them.
+    /// Declares that the nodes run a standalone command, such as a test suite, and not a server. Each process
+    /// then gets breakpoints as soon as it creates a thread, instead of after a minimum age.
     SlowFromTheStart,
-    /// Promises that nothing else will wake the processes that nodes start from now on. If they all wait for ever, they get SIGKILL.
+    /// Enables deadlock detection for the processes that nodes start from now on. The caller guarantees that
+    /// nothing external will wake them. If they all block indefinitely, they get SIGKILL.
     WatchForDeadlock,
-    /// Replies with the stacks of the threads that were killed for that reason, if any.
+    /// Replies with the stacks of the deadlocked threads, if a deadlock was detected.
     Deadlock,
 }
 
@@ -92,11 +103,11 @@ pub struct Trap {
     pub name: String,
     /// A file of JSON whose `pid` is the node's daemon. Only that process and its descendants are affected.
     pub daemon_file: PathBuf,
-    /// What the name of the message [matches](crate::message::matches).
+    /// The pattern that the message's name must [match](crate::message::matches).
     pub message: String,
     /// How many such messages pass before it fires.
     pub skipped: u32,
-    /// Whether the message is still sent.
+    /// Whether the trap fires after the message is sent, instead of before.
     pub is_after: bool,
     /// What happens.
     pub action: TrapAction,
@@ -107,7 +118,7 @@ pub struct Trap {
 pub enum TrapAction {
     /// The node's processes get SIGKILL.
     Kill,
-    /// They get SIGSTOP.
+    /// The node's processes get SIGSTOP.
     Stop,
     /// The connection is reset.
     Reset,
@@ -129,11 +140,11 @@ pub enum Impairment {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Degradation {
-    /// The least that is added to the latency.
+    /// The minimum extra latency.
     pub least_us: u64,
-    /// The most that is added to the latency.
+    /// The maximum extra latency.
     pub most_us: u64,
-    /// The time over which the added latency grows from nothing.
+    /// The time over which the extra latency ramps up from zero.
     pub growth_us: u64,
     /// The bandwidth, or 0 for no limit.
     pub kbit_per_s: u64,
@@ -153,8 +164,8 @@ pub fn is_inside() -> bool {
 /// Sends a request whose reply is a number, and returns that.
 ///
 /// # Errors
-/// Fails with `ENOENT` outside the supervisor, with `EPERM` if this process may not send requests, and with `EINVAL` if the request names
-/// an unknown machine or an impossible drift.
+/// Fails with `ENOENT` outside the supervisor, with `EPERM` if this process may not send requests, and with
+/// `EINVAL` if the request names an unknown machine or an impossible drift.
 pub fn request(request: &Request) -> io::Result<i64> {
     reply_to(request)
 }

@@ -26,7 +26,7 @@ pub enum Error {
     Environment { doing: String, detail: String },
 }
 
-/// Turns a failure of the machine into an [`Error`].
+/// Adds context to an error of the host, and converts it to [`Error::Environment`].
 pub(crate) trait Doing<T> {
     /// Says what the supervisor was doing, e.g. "mounting /proc".
     fn doing(self, doing: &str) -> Result<T, Error>;

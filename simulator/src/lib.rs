@@ -1,14 +1,21 @@
 //! Deterministic execution of unmodified Linux programs.
 //!
-//! [`run`] starts one program and traces it and all its descendants with ptrace(2) and seccomp(2). Exactly one thread runs at a time, and
-//! the seed chooses it. Time is virtual, and jumps ahead when no thread can run. TCP and UDP pass through the supervisor, which
-//! delays, holds or drops their bytes. The same seed and programs therefore give the same execution, whatever else the machine does.
+//! [`run`] starts one program and traces it and all its descendants with ptrace(2) and seccomp(2). The
+//! tracing process is called the *supervisor*. Exactly one thread runs at a time, and the seed chooses it.
+//! Time is virtual, and jumps ahead when no thread can run. TCP and UDP pass through the supervisor, which
+//! delays, holds or drops their bytes; the kernel's own TCP does not run. The same seed and programs
+//! therefore give the same execution, whatever else the host does.
 //!
-//! Each system call is emulated, known to be deterministic, or fails and is [reported](Summary::missing); `tracer/calls/table.rs` lists them. Programs inside create
-//! machines, cut links and change clocks with [`control`], and
-//! can start a [`device`] such as a FUSE server. The crate knows nothing of histories, faults or systems under test.
+//! Each system call is emulated, known to be deterministic, or fails and is [reported](Summary::missing);
+//! `tracer/calls/table.rs` lists them. Traced programs create simulated machines, cut links and change clocks
+//! with [`control`], and can start a [`device`] such as a FUSE server. The crate knows nothing of histories,
+//! faults or systems under test.
 //!
-//! Threads change at system calls, and at the breakpoints of `tracer/slow_points.rs`, `tracer/race_points/` and `tracer/watchdog.rs`. The kernel's own TCP does not run.
+//! Context switches happen at system calls, and at the breakpoints of `tracer/slow_points.rs`,
+//! `tracer/race_points/` and `tracer/watchdog.rs`. To expose races, the supervisor also *stalls* threads
+//! there: it delays them in virtual time while the others run.
+//!
+//! Machines can have skewed clocks. *True time* is the virtual time since the start of the run, without skew.
 
 #![cfg(target_os = "linux")]
 
@@ -31,13 +38,15 @@ pub use error::Error;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
-/// The working directory of the program: a copy of [`Config::directory`], at a path that is the same in every run.
+/// The working directory of the program: a copy of [`Config::directory`], at a path that is the same in every
+/// run.
 pub const DIRECTORY: &str = "/run/labrys";
 
 /// The file in [`DIRECTORY`] that receives the program's standard output and error.
 pub const OUTPUT: &str = "output.log";
 
-/// The file that holds the virtual clocks. A program that changes its root directory must keep it there, and writable.
+/// The file that holds the virtual clocks. A program that changes its root directory must keep it there, and
+/// writable.
 pub const CLOCK_FILE: &str = "/run/labrys-clock";
 
 /// What to run.
@@ -45,7 +54,8 @@ pub const CLOCK_FILE: &str = "/run/labrys-clock";
 pub struct Config {
     /// The source of all choices: the order of threads, latencies, and the programs' random numbers.
     pub seed: Seed,
-    /// What the wall clocks show at the start, apart from a seeded fraction of a second. The default is [`next_midnight`].
+    /// What the wall clocks show at the start, apart from a seeded fraction of a second. The default is
+    /// [`next_midnight`].
     #[serde(default = "next_midnight")]
     pub date: SystemTime,
     /// The absolute path of the program.
@@ -60,32 +70,41 @@ pub struct Config {
     pub addresses: Vec<Ipv4Addr>,
     /// Copied to [`DIRECTORY`] before the run, and back afterwards, even after an error.
     pub directory: PathBuf,
-    /// Files in that directory, by relative paths, to which the program only appends. They are also copied back during the run, so that
-    /// they survive if it is killed.
+    /// Files in that directory, by relative paths, to which the program only appends. They are also copied
+    /// back during the run, so that they survive if it is killed.
     pub mirrored: Vec<PathBuf>,
-    /// Two pipes to a process outside that reads those files. Each [`AskReferee`](control::Request::AskReferee) writes a byte to the first,
-    /// and waits for one from the second.
-    pub referee: Option<[PathBuf; 2]>,
-    /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from these, and all other files are
-    /// read-only, so that one run cannot influence the next. Those three directories themselves cannot be kept.
+    /// The request and reply pipes of a process outside the sandbox, which checks the mirrored files during
+    /// the run. Each [`AskOnlineChecker`](control::Request::AskOnlineChecker) writes a byte to the first, and
+    /// waits for one from the second.
+    #[serde(rename = "referee")]
+    pub online_checker: Option<[PathBuf; 2]>,
+    /// Paths that must stay readable. Inside, `/tmp`, `/var/tmp` and `/run` start empty apart from these, and
+    /// all other files are read-only, so that one run cannot influence the next. Those three directories
+    /// themselves cannot be kept.
     pub visible: Vec<PathBuf>,
-    /// Paths that do not exist in [`places::COPY`]. Elsewhere, the directories among them appear empty. None lies in another.
+    /// Paths to hide from programs. They are absent from [`places::COPY`]; elsewhere, a hidden directory
+    /// appears empty. They must not be nested.
     pub hidden: Vec<PathBuf>,
     /// The user's directory, which programs see at [`places::HERE`].
     pub here: Option<PathBuf>,
-    /// Further files and directories that appear at fixed paths: the real path of each, by its path below [`places::MOVED`].
+    /// Additional files and directories to mount: a map from the path below [`places::MOVED`] to the host
+    /// path.
     pub moved: BTreeMap<PathBuf, PathBuf>,
-    /// Directories that programs can change, although the changes are discarded: the real path of each, by its path inside.
+    /// Directories that get a writable overlay, which is discarded after the run: a map from the sandbox path
+    /// to the host path.
     pub caches: BTreeMap<PathBuf, PathBuf>,
-    /// The [loops](Summary::busy_loops) that an earlier execution has found. With `None`, this one looks for them.
+    /// The [loops](Summary::busy_loops) that an earlier execution has found. With `None`, this one looks for
+    /// them.
     pub busy_loops: Option<BTreeMap<String, BusyLoop>>,
-    /// The [stalls](Summary::stalls) of the run that this one replays. Until it takes another seed, it has these and no others.
+    /// For a replay, the recorded [stalls](Summary::stalls). Exactly these are injected, until a
+    /// [branch](probe::Branch) changes the seed.
     pub stalls: Option<BTreeMap<u64, Stall>>,
     /// The file that receives the [`trace`].
     pub trace: PathBuf,
-    /// The CPU time that a thread may use while next to no virtual time passes. Its computing then takes virtual time.
+    /// The CPU time that a thread may use while virtual time barely advances. Beyond it, the thread is
+    /// preempted by a real timer and charged virtual time, so the run may not replay.
     pub spin_limit: Duration,
-    /// How the run is examined.
+    /// Instrumentation for diagnosing the run.
     pub probes: probe::Probes,
 }
 
@@ -102,27 +121,30 @@ impl Config {
 pub struct Cost {
     /// The number of times that it was executed.
     pub starts: u64,
-    /// The number of times that a thread has stopped in the supervisor, apart from single steps. The seed determines it.
+    /// The number of times that a thread has stopped in the supervisor, apart from single steps. The seed
+    /// determines it.
     pub stops: u64,
-    /// The real time of its turns, with the work of the supervisor and the devices for it.
+    /// The real time spent running its threads, including the work of the supervisor and the devices on their
+    /// behalf.
     pub time: Duration,
 }
 
-/// Where the threads of a lone command compute for long, while another one waits for its turn or for a time.
+/// The loops in which a standalone command computes for a long time without a system call, while another of
+/// its threads is runnable or waits for a timeout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BusyLoop {
-    /// An instruction in each loop.
+    /// The address of one instruction in each loop.
     pub addresses: Vec<u64>,
-    /// How long they have computed there.
+    /// The total CPU time spent in the loops.
     pub cpu_time: Duration,
 }
 
-/// A stall of a thread between two of its calls.
+/// A delay injected into a thread between two scheduling points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stall {
     /// Where it happens.
     pub site: Site,
-    /// How often the thread passes that site before.
+    /// The number of times that the thread passes the site before it stalls there.
     pub passes: usize,
     /// How long it takes.
     pub length_ns: u32,
@@ -132,41 +154,50 @@ pub struct Stall {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants document their fields")]
 pub enum Site {
-    /// Before an instruction. Its first bytes identify it if it has moved.
+    /// Before the instruction at `address`. `code` holds its first bytes, by which a replay finds it in a
+    /// rebuilt program.
     Instruction { address: u64, code: u64 },
-    /// Before a line of a log whose first words have this hash.
+    /// Before a log line whose first words have this hash.
     LogLine { words: u64 },
 }
 
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// The program's exit code, or 128 plus the signal that killed it. Its descendants are killed when it exits.
+    /// The program's exit code, or 128 plus the signal that killed it. Its descendants are killed when it
+    /// exits.
     pub exit_code: u8,
     /// The virtual time that has passed.
     pub elapsed: Duration,
     /// The number of system calls that stopped in the supervisor.
     pub calls: u64,
-    /// A hash of the trace. Two runs with the same digest made the same calls at the same times, with the same arguments and results.
+    /// A hash of the trace. Two runs with the same digest made the same calls at the same times, with the
+    /// same arguments and results.
     pub digest: u64,
     /// The executables that were run, and the scripts and libraries that they read from the machine.
     pub programs: BTreeSet<PathBuf>,
-    /// The stalls between calls, by a hash of the thread and its last call. The seed determines them, but so does every instruction
-    /// that a program executes, and one more file in a directory can change those.
+    /// The stalls between system calls, keyed by a hash of the thread and its last call.
+    ///
+    /// A replay needs them because they depend on every instruction executed, and not only on the seed. Even
+    /// one more file in a directory could move them.
     pub stalls: BTreeMap<u64, Stall>,
-    /// The loops that it has found, by the names of [`Summary::costs`]. If there are any, it does not replay, but one that knows them does.
+    /// The busy loops found, keyed like [`Summary::costs`]. If there are any, this execution is not
+    /// deterministic, but one that gets them as [`Config::busy_loops`] is.
     pub busy_loops: BTreeMap<String, BusyLoop>,
-    /// What cannot be hidden of the real machine, by name: its kernel, and the features that its processor lacks.
+    /// The properties of the host that can still affect a run: its kernel version and its processor's
+    /// features.
     pub machine: BTreeMap<String, String>,
     /// The cost of each program, by its file name and by whether it ran on a node.
     pub costs: BTreeMap<String, Cost>,
-    /// What programs used and the supervisor lacks. Calls fail as on a kernel without the feature, and most programs then use another way.
+    /// The features that programs used and the supervisor does not support. Such calls fail as on a kernel
+    /// without the feature, and most programs have a fallback.
     pub missing: BTreeSet<String>,
     /// What programs did while the run was [watched](probe::Probes::watch), in order.
     pub effects: Vec<probe::Effect>,
 }
 
-/// Returns the end of the present day in UTC. Runs on one day thus agree, and a certificate that has just been made is valid in them.
+/// Returns the end of the present day in UTC. Runs on one day thus agree, and a certificate that has just
+/// been made is valid in them.
 pub fn next_midnight() -> SystemTime {
     const DAY_S: u64 = 86_400;
     let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
@@ -175,8 +206,9 @@ pub fn next_midnight() -> SystemTime {
 
 /// Runs the program to its end.
 ///
-/// This moves the calling process into new namespaces, so it needs a process of its own, with one thread. It needs no privileges. If the
-/// process dies, the kernel kills everything inside. SIGTERM, SIGINT and SIGHUP reach the program as SIGTERM, at a point that no seed repeats.
+/// This moves the calling process into new namespaces, so it needs a process of its own, with one thread. It
+/// needs no privileges. If the process dies, the kernel kills everything inside. SIGTERM, SIGINT and SIGHUP
+/// reach the program as SIGTERM, at a point that no seed repeats.
 ///
 /// # Errors
 /// See [`Error`]. The program's own failure is not an error, but an exit code.
@@ -184,7 +216,8 @@ pub fn run(config: &Config) -> Result<Summary, Error> {
     inspect(config, |_| ())
 }
 
-/// Runs the program with the same isolation of files, processes and network as [`run`], but in real time and without the supervisor.
+/// Runs the program with the same isolation of files, processes and network as [`run`], but in real time and
+/// without the supervisor.
 ///
 /// # Errors
 /// See [`Error`].
@@ -198,18 +231,18 @@ pub fn run_untraced(config: &Config) -> Result<(), Error> {
     }
 }
 
-/// Like [`run`]. If the run reaches [`Probes::stop_at`](probe::Probes::stop_at), its processes are stopped there and released for a debugger.
-/// `visit` is then called with the path of their mount namespace; the processes that it starts are in their other namespaces. The run ends
-/// when it returns.
+/// Like [`run`]. If the run reaches [`Probes::stop_at`](probe::Probes::stop_at), its processes are stopped
+/// there and released for a debugger. `inspector` is then called with the path of their mount namespace; the
+/// processes that it starts are in their other namespaces. The run ends when it returns.
 ///
 /// # Errors
 /// See [`Error`].
-pub fn inspect(config: &Config, visit: impl FnOnce(&Path)) -> Result<Summary, Error> {
+pub fn inspect(config: &Config, inspector: impl FnOnce(&Path)) -> Result<Summary, Error> {
     #[cfg(target_arch = "x86_64")]
-    return tracer::run(config, visit);
+    return tracer::run(config, inspector);
     #[cfg(not(target_arch = "x86_64"))]
     {
-        let _ = (config, visit);
+        let _ = (config, inspector);
         Err(Error::Architecture)
     }
 }

@@ -1,22 +1,26 @@
-//! What can be said about a message without knowing its protocol.
+//! Classifies network messages without knowing their protocol.
 //!
-//! A message is what one call writes to a TCP socket. Its *kind* is its first few words, or else its size. Kinds say where faults go, and in
-//! which order. No result is judged by them.
+//! A message is what one system call writes to a TCP socket. Its *kind* is its first few words, such as
+//! `INSERT INTO orders`, or its size if it has no words. Kinds only guide where faults are injected, and in
+//! which order. No checker relies on them.
 
 use std::net::SocketAddrV4;
 
 use serde::{Deserialize, Serialize};
 
-/// A message is known by so many words among its first bytes.
+/// The number of words in a kind: enough for a verb and its object, as in `UPDATE accounts SET balance`. More
+/// words would tend to include data.
 const WORDS: usize = 4;
+/// The length of the prefix that is searched for words. It bounds the work for each message.
 const FIRST_BYTES: usize = 200;
 
 const DATES: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
 
-/// Up to this size, messages without words are of one kind only if they are equally long.
+/// Messages without words are classified by exact length up to this size, and by the next power of two above
+/// it, where the length is more likely to depend on the data.
 const SHORT_BYTES: usize = 64;
 
-/// The end of a kind that stands for all kinds which begin like it.
+/// The wildcard suffix of a pattern. It matches any further words.
 pub const ANY_WORDS: &str = " …";
 
 /// The verbs of SQL, HTTP, Redis, MongoDB and NATS.
@@ -28,7 +32,7 @@ const BEGINNINGS: &str = "BEGIN START TRANSACTION MULTI";
 /// How handshakes and heartbeats begin.
 const HOUSEKEEPING: &str = "PING, PONG, HELLO, AUTH, QUIT, AMQP, isMaster, heartbeat, CLIENT SETINFO, CLIENT SETNAME, \
                             CLIENT MAINT_NOTIFICATIONS, SET NAMES, SET autocommit, SET TIME ZONE, SELECT set_config";
-/// Words that only occur in them: MariaDB's login, and the events and bindings of Celery.
+/// Words that occur only in housekeeping messages: MariaDB's login, and Celery's events and bindings.
 const HOUSEKEEPING_WORDS: &str = "mysql_native_password celeryev _kombu";
 
 /// A line of the [journal](crate::control::Request::Journal).
@@ -42,7 +46,7 @@ pub struct Message {
     pub kind: String,
     /// Its size.
     pub bytes: usize,
-    /// The end that has opened the connection, and the other one.
+    /// The addresses of the connection's client and server.
     pub connection: [SocketAddrV4; 2],
     /// Whether the sender has opened the connection.
     pub is_request: bool,
@@ -81,7 +85,7 @@ pub enum Intent {
 }
 
 impl Intent {
-    /// Guesses it from a kind.
+    /// Guesses the intent from a message's kind.
     #[must_use]
     pub fn of(kind: &str) -> Intent {
         let words = Vec::from_iter(kind.split(' '));
@@ -106,7 +110,7 @@ impl Intent {
     }
 }
 
-/// Returns what stays the same when a message recurs with other data.
+/// Returns the kind of a message: the part that stays the same when it recurs with other data.
 pub(crate) fn kind_of(bytes: &[u8]) -> String {
     let is_separator = |byte: &u8| !byte.is_ascii_graphic() || b"/\"'`,:;(){}[]?&$.".contains(byte);
     let is_word = |token: &&[u8]| {
@@ -117,7 +121,7 @@ pub(crate) fn kind_of(bytes: &[u8]) -> String {
     let start = start_without_lengths(bytes, FIRST_BYTES);
     let mut tokens = start.split(is_separator);
     if bytes.len() > FIRST_BYTES {
-        // It may be only the start of a word.
+        // The last token may be truncated.
         tokens.next_back();
     }
     let words = Vec::from_iter(tokens.filter(is_word).take(WORDS).map(String::from_utf8_lossy));
@@ -133,7 +137,8 @@ pub(crate) fn kind_of(bytes: &[u8]) -> String {
     }
 }
 
-/// Returns the first `count` bytes of a message, without its big-endian lengths. Their last byte can be a letter, as in PostgreSQL's `mUPDATE`.
+/// Returns the first `count` bytes of a message, with plausible 32-bit big-endian length fields zeroed. Their
+/// last byte could be mistaken for a letter, as in PostgreSQL's `mUPDATE`.
 pub(crate) fn start_without_lengths(bytes: &[u8], count: usize) -> Vec<u8> {
     let mut start = bytes[..bytes.len().min(count)].to_vec();
     let mut position = 0;

@@ -5,21 +5,23 @@ use std::path::{Path, PathBuf};
 /// The directory below which files can be [moved](crate::Config::moved).
 pub const MOVED: &str = "/run/labrys-files";
 
-/// Where the [user's directory](crate::Config::here) appears. The directories `_` have the content of its ancestors, so `..` works.
+/// Where the [user's directory](crate::Config::here) appears. The directories `_` have the content of its
+/// ancestors, so `..` works.
 pub const HERE: &str = "/run/labrys-files/_/_/_/_/here";
 
-/// A copy of [`HERE`] that programs can change. If the kernel cannot lay one over that directory, this is only a link to it: see
-/// [`copy_error`].
+/// A writable overlay of [`HERE`]. If the kernel cannot mount the overlay, this is a symbolic link to the
+/// read-only directory: see [`copy_error`].
 pub const COPY: &str = "/run/labrys-files/_/_/_/_/labrys-copy";
 
 pub(crate) const COPY_ERROR: &str = "/run/labrys-files/copy-error";
 
-/// Returns why [`COPY`] is read-only, if this process is inside the simulator and that is so.
+/// Returns the error from mounting [`COPY`], or `None` if that succeeded or this process is outside the
+/// sandbox.
 pub fn copy_error() -> Option<String> {
     std::fs::read_to_string(COPY_ERROR).ok()
 }
 
-/// Returns the file of the user's from which one below [`COPY`] was copied.
+/// Maps a path below [`COPY`] to the same path below [`HERE`], if that exists.
 pub(crate) fn original(path: &Path) -> Option<PathBuf> {
     rebased(path, Path::new(COPY), Path::new(HERE)).filter(|original| original.exists())
 }
@@ -42,7 +44,8 @@ pub(crate) fn checkout(here: &Path) -> &Path {
     here.ancestors().find(|directory| directory.join(".git").exists()).unwrap_or(here)
 }
 
-/// Returns the path at which programs see a file of the checkout that contains `here`. Other paths stay as they are.
+/// Returns the path at which programs see a file of the checkout that contains `here`. Other paths stay as
+/// they are.
 pub fn inside(path: &Path, here: &Path) -> PathBuf {
     let top = checkout(here);
     let mut levels = levels(here).filter(|(real, _)| real.starts_with(top) && real.parent().is_some());

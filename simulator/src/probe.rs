@@ -1,6 +1,7 @@
-//! Ways to examine a run: [`Probes`]. None of them changes the execution before its time.
+//! [`Probes`]: instrumentation for diagnosing a run. The execution is unchanged until a probe takes effect.
 //!
-//! Times count from the [origin](crate::control::Request::Origin). A run that sets none is not examined.
+//! Times are relative to the [origin](crate::control::Request::Origin). If a run sets no origin, they are
+//! never reached.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
@@ -10,18 +11,19 @@ use std::time::Duration;
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
-/// The most bytes of one call that an [`Effect`] keeps.
+/// The maximum length of the data in an [`Effect`]. It trades detail in reports against memory.
 pub const KEPT_BYTES: usize = 1024;
 
-/// The most effects that a run keeps. The oldest are dropped, since those next to a violation matter most.
-pub const MOST_EFFECTS: usize = 500_000;
+/// The maximum number of effects kept, which bounds memory. The oldest are dropped, since those next to a
+/// violation matter most.
+pub const MAX_EFFECTS: usize = 500_000;
 
 /// What to do besides running the program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probes {
     /// Pairs of files on this machine. Throughout the run, programs see the first in place of the second.
     pub substitutes: Vec<(PathBuf, PathBuf)>,
-    /// Where the run leaves the execution of its seed.
+    /// The point at which the run diverges from the original execution.
     pub branch: Option<Branch>,
     /// The period whose [effects](crate::Summary::effects) are recorded.
     pub watch: Option<Watch>,
@@ -38,41 +40,46 @@ pub struct Probes {
 pub enum Watch {
     /// These times after the origin.
     Period(RangeInclusive<Duration>),
-    /// From [`Request::Prelude`](crate::control::Request::Prelude) to the origin. Times then count from that request.
+    /// From [`Request::Prelude`](crate::control::Request::Prelude) to the origin. Times then count from that
+    /// request.
     Prelude,
 }
 
-/// A continuation with another seed or another note.
+/// A deliberate divergence: the run repeats the original execution up to a given time, and continues with
+/// another seed or other parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
     /// When it begins.
     pub at: Duration,
     /// From then on, the source of all choices. `None` keeps the run's own.
     pub seed: Option<Seed>,
-    /// From then on, the replies to [`Request::Note`](crate::control::Request::Note).
+    /// Parameters for the traced program, which can read them with
+    /// [`Request::Note`](crate::control::Request::Note) once the branch has begun.
     pub note: Vec<i64>,
 }
 
-/// A call by which a program has tried to change a file or to send something, or a stall. Writes to mapped memory are no calls.
+/// A recorded event: a system call that tried to change a file or send data, or a stall. Writes through
+/// memory mappings are not recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Effect {
     /// When it was made.
     pub at: Duration,
     /// The machine of the calling thread.
     pub machine: Ipv4Addr,
-    /// That thread.
+    /// The ID of the calling thread.
     pub thread: i32,
     /// The name of the system call. Empty for a stall between calls.
     pub call: String,
     /// What it acted on.
     pub object: Object,
-    /// When it returned, and what: a negated error number if it failed. `None` if its thread was killed first, and for all but files.
+    /// The time at which the call returned, and its result or negated error number. `None` if the thread was
+    /// killed first, or the call is not on a file.
     pub result: Option<(Duration, i64)>,
     /// The number of bytes that it was to write.
     pub length: usize,
-    /// The first [`KEPT_BYTES`] of them, with one `·` for each stretch that is not text.
+    /// The first [`KEPT_BYTES`] of the data, with each sequence of non-text bytes replaced by `·`.
     pub text: String,
-    /// Whether there is such a stretch.
+    /// Whether any bytes were replaced in `text`.
     pub is_binary: bool,
 }
 
@@ -81,27 +88,27 @@ pub struct Effect {
 pub enum Object {
     /// One file, or two for a rename.
     Files(Vec<PathBuf>),
-    /// A connection, or the way of a datagram.
+    /// The endpoints of a connection or a datagram.
     Link {
         /// The sender's address, if it has one yet.
         from: Option<SocketAddrV4>,
-        /// The receiver's.
+        /// The receiver's address.
         to: SocketAddrV4,
         /// What the message is for, if its sender has opened the connection.
         intent: Option<crate::message::Intent>,
     },
     /// A message at which this trap has fired.
     Trap(crate::control::Trap),
-    /// Nothing: the thread is held up.
+    /// No object: the effect is a stall.
     Stall {
-        /// For how long.
+        /// The duration of the stall.
         length: Duration,
-        /// Where, from the innermost function outwards.
+        /// The thread's stack, innermost frame first.
         stack: Vec<Frame>,
     },
 }
 
-/// A function that a thread is in.
+/// A stack frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frame {
     /// Its name, or without symbols, a file and an address such as `server+0x1a2b`.

@@ -1,5 +1,6 @@
-//! The trace of a run: one fixed-size record when a system call that stopped in the supervisor begins to wait, and one when it returns.
-//! Lookups of the machine's own files are left out, because they depend on search paths and caches.
+//! The trace of a run: one fixed-size record when a system call that stopped in the supervisor begins to
+//! wait, and one when it returns. Lookups of the machine's own files are left out, because they depend on
+//! search paths and caches.
 //!
 //! Comparing the traces of two runs shows the first call at which they diverge.
 
@@ -14,7 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 const RECORD_BYTES: usize = 40;
 
-/// Stands for no result in the file.
+/// Encodes a result of `None` in the file.
 const NO_RESULT: i64 = i64::MIN;
 
 /// A system call.
@@ -26,11 +27,12 @@ pub struct Record {
     pub machine: Ipv4Addr,
     /// The calling thread.
     pub thread: u32,
-    /// Its number.
+    /// The system call number.
     pub number: u64,
-    /// A hash of its arguments apart from addresses, of the paths that it opens or changes, and of the bytes that it writes.
+    /// A hash of its arguments apart from addresses, of the paths that it opens or changes, and of the bytes
+    /// that it writes.
     pub data: u64,
-    /// What it has returned, if it has.
+    /// The return value, or `None` if the call has not returned yet.
     pub result: Option<i64>,
 }
 
@@ -111,7 +113,8 @@ pub fn first_difference(first: &Path, second: &Path) -> io::Result<Option<Differ
     }
 }
 
-/// Returns the virtual time that a trace has reached, also while it is being written. Returns `None` if it has no record yet.
+/// Returns the virtual time that a trace has reached, also while it is being written. Returns `None` if it
+/// has no record yet.
 pub fn time_reached(path: &Path) -> Option<Duration> {
     let mut file = File::open(path).ok()?;
     let last = (file.metadata().ok()?.len() / RECORD_BYTES as u64).checked_sub(1)?;

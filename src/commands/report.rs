@@ -17,7 +17,7 @@ use crate::exit::{self, Failure, Outcome};
 const EXAMPLES: &str = "\
 Examples:
   labrys report labrys-runs/latest  the report of the newest run
-  labrys report labrys-runs         an index of all runs, with their failures grouped
+  labrys report labrys-runs         an index of all runs, with their violations grouped
 
 If the run was interrupted before its verdict, the command checks the history first. See docs/reports.md.
 Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage error or no run, 255 the report cannot be written. For several runs, the worst counts.";

@@ -115,7 +115,7 @@ fn commands() -> String {
         listed.for_each(|subcommand| describe(subcommand, text));
     }
     let (mut command, mut text) =
-        (crate::command(), "Each section is what the command prints with `--help`.\n\n".to_owned());
+        (crate::command(), "Each section is what `labrys help COMMAND` prints.\n\n".to_owned());
     command.build();
     describe(&command, &mut text);
     page("Commands", &text)
@@ -168,7 +168,7 @@ fn levels() -> String {
 }
 
 fn anomalies() -> String {
-    let mut text = "An anomaly is the kind of a violation. Its name appears in `verdict.json` and in a gate's known findings, and its title \
+    let mut text = "An anomaly is the kind of a violation. Its name appears in `verdict.json` and in a gate's waivers, and its title \
         in headlines. In a cycle of transactions, an edge means that one transaction overwrote what another wrote (*ww*), read what another \
         wrote (*wr*), or overwrote what another had read (*rw*).\n\n"
         .to_owned();

@@ -107,7 +107,7 @@ const NOBODY: usize = 50;
 
 /// A step on a key. Keys and transactions are numbered. A transaction writes a key at most once.
 #[derive(Clone)]
-enum Step {
+enum KeyStep {
     Write(usize),
     /// The transactions whose writes the read shows, in order. A register shows at most one.
     Read(usize, Vec<usize>),
@@ -116,21 +116,23 @@ enum Step {
 /// Transactions, and their operations in the same order.
 struct Database {
     cells: Cells,
-    transactions: Vec<Vec<Step>>,
+    transactions: Vec<Vec<KeyStep>>,
     operations: Vec<Operation>,
 }
 
 impl Database {
     fn writes(&self, transaction: usize, key: usize) -> bool {
-        self.transactions[transaction].iter().any(|step| matches!(step, Step::Write(other) if *other == key))
+        self.transactions[transaction]
+            .iter()
+            .any(|step| matches!(step, KeyStep::Write(other) if *other == key))
     }
 
     /// Returns the reads whose results are known: their positions in the transaction, their keys and the writers that they show.
     fn reads(&self, transaction: usize) -> impl Iterator<Item = (usize, usize, &[usize])> {
         let is_ok = self.operations[transaction].outcome.is_ok();
         self.transactions[transaction].iter().enumerate().filter_map(move |(position, step)| match step {
-            Step::Read(key, shown) if is_ok => Some((position, *key, &shown[..])),
-            Step::Read(..) | Step::Write(_) => None,
+            KeyStep::Read(key, shown) if is_ok => Some((position, *key, &shown[..])),
+            KeyStep::Read(..) | KeyStep::Write(_) => None,
         })
     }
 
@@ -227,7 +229,7 @@ impl Database {
         let conflicts = |other: usize| {
             self.transactions[reader]
                 .iter()
-                .any(|step| matches!(step, Step::Write(key) if self.writes(other, *key)))
+                .any(|step| matches!(step, KeyStep::Write(key) if self.writes(other, *key)))
         };
         let mut from_writer = earlier.iter().copied().skip_while(|other| *other != writer);
         match sees {
@@ -252,7 +254,7 @@ impl Database {
     }
 
     /// Runs `transactions` one after the other. Some reads then return an older version, or one that is not committed.
-    fn run(cells: Cells, mut transactions: Vec<Vec<Step>>, keys: usize, draw: &mut Draw) -> Database {
+    fn run(cells: Cells, mut transactions: Vec<Vec<KeyStep>>, keys: usize, draw: &mut Draw) -> Database {
         let mut timeline = Timeline::default();
         for _ in &transactions {
             let (process, outcome) = (timeline.idle_process(draw), draw.mishap().unwrap_or(Outcome::DONE));
@@ -273,11 +275,11 @@ impl Database {
                 let mut has_written = false;
                 for step in steps {
                     match step {
-                        Step::Write(other) => has_written |= *other == key,
-                        Step::Read(other, shown) if *other == key => {
+                        KeyStep::Write(other) => has_written |= *other == key,
+                        KeyStep::Read(other, shown) if *other == key => {
                             *shown = cells.shown(&writers, number, has_written, draw.chance(wrong), draw);
                         }
-                        Step::Read(..) => {}
+                        KeyStep::Read(..) => {}
                     }
                 }
             }
@@ -331,8 +333,8 @@ impl Database {
             let written = |has_results: bool| {
                 Data::list(steps.iter().map(|step| {
                     let (f, key, value) = match step {
-                        Step::Write(key) => (write, key, value(&number)),
-                        Step::Read(key, shown) => {
+                        KeyStep::Write(key) => (write, key, value(&number)),
+                        KeyStep::Read(key, shown) => {
                             ("r", key, if has_results { contents(*key, shown) } else { Data::Nil })
                         }
                     };
@@ -365,11 +367,11 @@ pub fn generate(cells: Cells, level: &str, draw: &mut Draw) -> Option<History> {
         let mut steps = Vec::new();
         for _ in 0..=draw.below(3) {
             let key = draw.below(keys.len());
-            let is_written = steps.iter().any(|step| matches!(step, Step::Write(other) if *other == key));
+            let is_written = steps.iter().any(|step| matches!(step, KeyStep::Write(other) if *other == key));
             steps.push(if is_written || draw.chance(0.5) {
-                Step::Read(key, Vec::new())
+                KeyStep::Read(key, Vec::new())
             } else {
-                Step::Write(key)
+                KeyStep::Write(key)
             });
         }
         steps
@@ -377,7 +379,7 @@ pub fn generate(cells: Cells, level: &str, draw: &mut Draw) -> Option<History> {
     let transactions = (0..3 + draw.below(4)).map(|_| transaction(draw)).collect();
     let mut database = Database::run(cells, transactions, keys.len(), draw);
     if !draw.is_valid && draw.chance(0.02) {
-        database.transactions[0].insert(0, Step::Read(0, vec![NOBODY]));
+        database.transactions[0].insert(0, KeyStep::Read(0, vec![NOBODY]));
     }
     let [weaker, stronger] = bounds(level);
     if database.satisfies(if draw.is_valid { stronger } else { weaker }) != draw.is_valid {
@@ -398,8 +400,8 @@ pub fn generate(cells: Cells, level: &str, draw: &mut Draw) -> Option<History> {
 /// not all see prefixes of one order.
 pub fn long_fork(draw: &mut Draw) -> Option<History> {
     let keys: Vec<Data> = (0..2 + draw.below(2)).map(|number| draw.key_shape.key(number)).collect();
-    let read: Vec<Step> = (0..keys.len()).map(|key| Step::Read(key, Vec::new())).collect();
-    let mut transactions: Vec<Vec<Step>> = (0..keys.len()).map(|key| vec![Step::Write(key)]).collect();
+    let read: Vec<KeyStep> = (0..keys.len()).map(|key| KeyStep::Read(key, Vec::new())).collect();
+    let mut transactions: Vec<Vec<KeyStep>> = (0..keys.len()).map(|key| vec![KeyStep::Write(key)]).collect();
     transactions.extend(vec![read; 3]);
     transactions.shuffle(&mut draw.rng);
     let database = Database::run(Cells::Registers, transactions, keys.len(), draw);

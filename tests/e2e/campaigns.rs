@@ -78,7 +78,7 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let shrink = "shrink labrys-runs/latest --testbed netns --runs 1 --repeat 2 --json";
     let shrunk = crate::common::run(directory.path(), shrink).expect_code(0);
     let shrunk = shrunk
-        .expect_words(&["early-expiry did not come back, so any anomaly of linearizable counts"])
+        .expect_words(&["early-expiry did not reproduce, so any violation of linearizable counts"])
         .json();
     let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;
     assert!(shrunk["after"]["duration_s"].as_f64().unwrap() < 2.0 * stopped_s + 10.0, "{shrunk:#}");

@@ -36,11 +36,11 @@ fn a_known_crash_does_not_hide_another_from_the_gate() {
     write_system(home, "", "raise ValueError(f'order {seed} is ' + ['lost', 'unpaid'][seed % 2])");
     fs::write(home.join("db.toml"), format!("{CAMPAIGN}nemesis = ['none']")).unwrap();
     let name = |word: &str| format!("db/no-crashes/node-crash/valueerror-order-is-{word}");
-    let finding = format!("['{}']\nsince = 2000-01-01\nticket = '1'\nexpires = 9999-12-31", name("lost"));
-    fs::write(home.join("findings.toml"), finding).unwrap();
+    let waiver = format!("['{}']\nsince = 2000-01-01\nticket = '1'\nexpires = 9999-12-31", name("lost"));
+    fs::write(home.join("findings.toml"), waiver).unwrap();
     let gate = run(home, "gate db.toml --seed 32 --test-count 4 --json").expect_code(INVALID);
     let summary = &gate.expect_words(&["Node crash: ValueError: order "]).json()["summary"];
-    let failures = summary["failures"].as_object().unwrap();
+    let failures = summary["violations"].as_object().unwrap();
     let statuses: Vec<(String, Value)> =
         failures.iter().map(|(name, kind)| (name.clone(), kind["status"].clone())).collect();
     assert_eq!(statuses, [(name("lost"), "known".into()), (name("unpaid"), "new".into())], "{summary:#}");
@@ -62,8 +62,7 @@ fn shrinking_does_not_drift_to_another_crash() {
     run(home, "sim db.toml").expect_code(INVALID);
     let crash = "no-crashes/node-crash/assertionerror-cannot-recover-writes";
     run(home, "shrink labrys-runs/latest --property no-crash").expect_one_clear_error(USAGE, &[crash]);
-    let shrink =
-        "shrink labrys-runs/latest --property no-crashes --runs 4 --seeds-per-step 1 --repeat 1 --json";
+    let shrink = "shrink labrys-runs/latest --property no-crashes --runs 12 --repeat 1 --json";
     let shrunk = run(home, shrink).expect_code(0).json();
     let trials = fs::read_to_string(home.join("labrys-runs/latest/internal/shrunk.trials.jsonl")).unwrap();
     assert!(trials.contains("tired"), "no smaller run had the other crash: {trials}");

@@ -24,10 +24,10 @@ fn store(rest: &str) -> TempDir {
     directory
 }
 
-fn problems(store: &TempDir, options: &str) -> Vec<Value> {
+fn violations(store: &TempDir, options: &str) -> Vec<Value> {
     let finished = run(store.path(), &format!("sim --system . --jobs 1 --json {options}"));
     assert_eq!(finished.json()["errors"], json!([]));
-    finished.json()["problems"].as_array().unwrap().clone()
+    finished.json()["violations"].as_array().unwrap().clone()
 }
 
 #[requires("python3")]
@@ -42,12 +42,12 @@ fn twenty_default_runs_find_each_planted_bug_and_nothing_else() {
         "ignores-failed-sync",
         "orders-by-clock",
     ] {
-        let found = problems(&store, &format!("--test-count 20 --option bug={bug}"));
+        let found = violations(&store, &format!("--test-count 20 --option bug={bug}"));
         assert!(!found.is_empty(), "{bug} was missed");
-        assert_eq!(found[0]["problem"]["name"], "linearizable", "{bug}");
-        assert_eq!(found[0]["problem"]["needs_clock_step"], bug == "orders-by-clock", "{bug}");
+        assert_eq!(found[0]["violation"]["name"], "linearizable", "{bug}");
+        assert_eq!(found[0]["violation"]["needs_clock_step"], bug == "orders-by-clock", "{bug}");
     }
-    assert_eq!(problems(&store, "--test-count 20"), Vec::<Value>::new());
+    assert_eq!(violations(&store, "--test-count 20"), Vec::<Value>::new());
 }
 
 #[requires("python3")]
@@ -63,9 +63,9 @@ fn a_failure_is_labelled_only_if_it_needs_its_clock_step() {
     for (bug, labels) in [("none", &[][..]), ("keeps-partial-write", &[false]), ("orders-by-clock", &[true])]
     {
         let options = "--test-count 1 --time-limit 3s --faults faults.toml --concurrency 6 --key-count 6 --ops-per-key 200";
-        let found = problems(&store, &format!("{options} --option bug={bug}"));
+        let found = violations(&store, &format!("{options} --option bug={bug}"));
         assert_eq!(
-            Vec::from_iter(found.iter().map(|it| it["problem"]["needs_clock_step"] == true)),
+            Vec::from_iter(found.iter().map(|it| it["violation"]["needs_clock_step"] == true)),
             labels,
             "{bug}"
         );

@@ -133,7 +133,7 @@ fn the_tutorial_works_as_written() {
         "Stale read on key ",
         "partition n1 | n2 n3",
         "replayed: identical to the recorded run",
-        "Vanished object on key ",
+        "Stale read (not found) on key ",
     ]);
     let junit = fs::read_to_string(home.path().join("labrys-tutorial/labrys.xml")).unwrap();
     assert!(junit.contains("partitions") && !junit.contains("<failure"), "{junit}");
@@ -151,7 +151,7 @@ fn the_page_on_services_works_as_written() {
         "is stored, and never shipped",
         "api is killed just after it sends: SADD orders",
         "sweep of shipping: all ",
-        "no new failure",
+        "no new violation",
     ]);
 }
 

@@ -48,15 +48,15 @@ fn known_failures_stop_nothing() {
         ("node.sh", node),
     ]);
     let project = project.path();
-    let mut findings = String::new();
+    let mut waivers = String::new();
     for (name, seconds) in [("sum", 1..5), ("order", 21..30)] {
         run(project, "gate a.toml --seed 1 --test-count 1").expect_code(INVALID);
         run(project, "sim labrys-runs/latest/test.toml").expect_words(&["replayed: identical"]);
         assert!(seconds.contains(&length_s(&project.join("labrys-runs/latest"))), "{name}");
-        findings += &format!(
+        waivers += &format!(
             "['a/node-invariants/broken-invariant/wrong-{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01\n"
         );
-        fs::write(project.join("findings.toml"), &findings).unwrap();
+        fs::write(project.join("findings.toml"), &waivers).unwrap();
     }
     run(project, "gate a.toml --seed 1 --test-count 1").expect_code(0);
     assert!(length_s(&project.join("labrys-runs/latest")) >= 290);

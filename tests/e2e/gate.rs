@@ -56,13 +56,13 @@ fn gate(directory: &Path, code: i32, options: &str) -> Value {
     summary(directory, code, &format!("gate gate.toml --seed {SEED} {options}"))
 }
 
-/// Records the failures of `summary` as known findings.
-fn write_findings(directory: &Path, summary: &Value, expires: &str) {
-    let signatures = summary["failures"].as_object().unwrap().keys();
-    let finding = |signature: &String| {
+/// Records the failures of `summary` as waivers.
+fn write_waivers(directory: &Path, summary: &Value, expires: &str) {
+    let signatures = summary["violations"].as_object().unwrap().keys();
+    let waiver = |signature: &String| {
         format!("[\"{signature}\"]\nsince = 2000-01-01\nticket = \"12\"\nexpires = {expires}\n")
     };
-    fs::write(directory.join("findings.toml"), signatures.map(finding).collect::<String>()).unwrap();
+    fs::write(directory.join("findings.toml"), signatures.map(waiver).collect::<String>()).unwrap();
 }
 
 #[test]
@@ -77,23 +77,23 @@ fn new_and_expired_failures_fail_the_gate_and_known_ones_are_only_counted() {
     let report = junit.split("  report  ").nth(1).and_then(|rest| rest.lines().next()).expect("a report");
     assert!(directory.join(report).is_file(), "{report}");
     assert_eq!(new["campaigns"]["correct"]["valid"], 2, "{new}");
-    let count = &new["campaigns"]["defective"]["new_failures"];
+    let count = &new["campaigns"]["defective"]["new_violations"];
     assert!(count.as_u64() > Some(0), "{new}");
-    for (signature, kind) in new["failures"].as_object().unwrap() {
+    for (signature, kind) in new["violations"].as_object().unwrap() {
         assert!(signature.starts_with("defective/") && kind["status"] == "new", "{signature}: {kind}");
         assert_eq!(kind["reproduction"]["failed"], 1, "{kind}");
         let file = kind["reproduction"]["file"].as_str().unwrap();
         run(directory, &format!("sim {file}")).expect_code(INVALID);
     }
 
-    write_findings(directory, &new, "9999-12-31");
+    write_waivers(directory, &new, "9999-12-31");
     let known = gate(directory, 0, "");
-    assert_eq!(&known["campaigns"]["defective"]["known_failures"], count);
-    assert_eq!(known["campaigns"]["defective"]["new_failures"], 0);
+    assert_eq!(&known["campaigns"]["defective"]["known_violations"], count);
+    assert_eq!(known["campaigns"]["defective"]["new_violations"], 0);
 
-    write_findings(directory, &new, "2000-12-31");
+    write_waivers(directory, &new, "2000-12-31");
     let expired = gate(directory, INVALID, "");
-    assert_eq!(&expired["campaigns"]["defective"]["new_failures"], count);
+    assert_eq!(&expired["campaigns"]["defective"]["new_violations"], count);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn merged_shards_equal_the_whole_and_a_missing_one_is_named() {
     let directory = directory.path();
     fs::write(directory.join("gate.toml"), GATE).unwrap();
     let first = gate(directory, INVALID, "--test-count 1");
-    write_findings(directory, &first, "9999-12-31");
+    write_waivers(directory, &first, "9999-12-31");
     let whole = gate(directory, 0, "");
     for shard in [1, 2] {
         gate(directory, 0, &format!("--shard {shard}/2 --out shard-{shard}"));

@@ -147,7 +147,7 @@ fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
         .expect_code(INVALID)
         .expect_words(&["next    labrys shrink labrys-runs/"]);
 
-    let shrink = "shrink labrys-runs/latest --testbed netns --json --seeds-per-step 2 --repeat 2";
+    let shrink = "shrink labrys-runs/latest --testbed netns --json --repeat 2";
     let first = run(directory.path(), &format!("{shrink} --runs 2")).expect_code(0).json();
     assert_eq!((&first["after"]["faults"], &first["is_minimal"]), (&2.into(), &false.into()), "{first:#}");
     assert!(!first["file"].to_string().contains("latest"), "the next run moves that link: {first:#}");

@@ -10,10 +10,14 @@ use std::process::{Command, Stdio};
 use labrys_browser::Browser;
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, Process, USAGE, finish, labrys, run};
+use crate::common::{Finished, INVALID, Process, USAGE, finish, labrys, run};
 
-const SMALL: &str =
-    "sim --swarm false --nodes 3 --time-limit 3s --rate 100 --nemesis partition=1s --checks black-box";
+/// Simulates a small cluster with a defect that its clients notice.
+fn simulate_invalid(directory: &Path, options: &str) -> Finished {
+    fs::write(directory.join("black-box.toml"), "checks = 'black-box'").unwrap();
+    let small = "--swarm false --nodes 3 --time-limit 3s --rate 100 --nemesis partition=1s";
+    run(directory, &format!("sim black-box.toml {small} --defect follower-read {options}"))
+}
 
 /// Simulates a short valid run into `directory/labrys-runs`, and returns its directory.
 fn simulate_valid(directory: &Path) -> PathBuf {
@@ -42,7 +46,7 @@ fn a_series_writes_an_index_in_which_one_defect_is_one_group() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     run(here, "report .").expect_one_clear_error(USAGE, &["has no runs"]);
-    run(here, &format!("{SMALL} --test-count 2 --keep-going --defect follower-read"))
+    simulate_invalid(here, "--test-count 2 --keep-going")
         .expect_code(INVALID)
         .expect_words(&["index   labrys-runs/index.html"]);
     simulate_valid(here);
@@ -122,9 +126,7 @@ fn a_browser_follows_a_run_to_its_report() {
     simulate_valid(here);
     // Imitate a run in progress by truncating the history of a finished run and appending the rest later. This does not depend on
     // timing.
-    let live = run(here, &format!("{SMALL} --json --seed 1 --defect follower-read"))
-        .expect_code(INVALID)
-        .run_directory();
+    let live = simulate_invalid(here, "--json --seed 1").expect_code(INVALID).run_directory();
     let history = fs::read_to_string(live.join("history.jsonl")).unwrap();
     let lines: Vec<&str> = history.split_inclusive('\n').collect();
     fs::remove_dir_all(live.join("report")).unwrap();

@@ -140,7 +140,7 @@ fn each_end_of_a_command_has_its_verdict_on_both_testbeds() {
             "seq 500; echo FAILED test_a; exit 3",
             "",
             INVALID,
-            "exited with code 3 without any fault: FAILED test_a",
+            "exited with code 3 before any fault took effect: FAILED test_a",
         ),
         ("[ $(redis-cli -h $DB incr runs) = 1 ]", "", INVALID, "a second time"),
         ("[ $(redis-cli -h $DB get seed) = 1 ]", "", INVALID, "Failed command"),

@@ -37,10 +37,10 @@ const GATE: &str = "test-count = 1\nrepetitions = 0\n[campaigns.suite]\ntestbed 
 /// Runs the gate, and lists its one failure as known. Returns that failure's name and headline.
 fn waive(project: &Path) -> (String, String) {
     let result = run(project, "gate gate.toml --seed 1 --json").expect_code(INVALID).json();
-    let failures = Vec::from_iter(result["summary"]["failures"].as_object().unwrap());
+    let failures = Vec::from_iter(result["summary"]["violations"].as_object().unwrap());
     let [(name, failure)] = failures[..] else { panic!("{failures:?}") };
-    let finding = format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01");
-    fs::write(project.join("findings.toml"), finding).unwrap();
+    let waiver = format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01");
+    fs::write(project.join("findings.toml"), waiver).unwrap();
     (name.clone(), failure["reason"].to_string())
 }
 

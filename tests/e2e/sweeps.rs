@@ -81,7 +81,7 @@ fn a_sweep_finds_the_step_refuses_a_wrong_fix_and_accepts_the_right_one() {
         "killed just after it sends: LREM jobs",
     ]);
     set_worker(service, ONCE);
-    run(service, &replay).expect_code(0).expect_words(&["finds no failure: all ", "× still queued"]);
+    run(service, &replay).expect_code(0).expect_words(&["finds no violation: all ", "× still queued"]);
     run(service, "sim --system . --seed 1 -- bash test.sh").expect_code(INVALID).expect_words(&["--finally"]);
 }
 
@@ -125,7 +125,7 @@ fn a_checking_command_must_see_what_the_tests_do() {
         ("echo examined $(redis-cli -h db exists ordered)", UNKNOWN, "does not see what they do"),
         ("echo examined $(date +%s%N)", UNKNOWN, "received no data"),
         ("echo examined 0; seq 200; bash check.sh", UNKNOWN, "has examined nothing"),
-        ("false; bash check.sh", INVALID, "without any fault"),
+        ("false; bash check.sh", INVALID, "before any fault took effect"),
     ];
     let service = service(ONCE);
     for (check, code, words) in table {
@@ -212,17 +212,17 @@ fn a_sweep_goes_on_past_known_failures() {
     fs::write(service.join("check.sh"), check).unwrap();
     fs::write(service.join("gate.toml"), GATE).unwrap();
     let gate = || run(service, "gate gate.toml --seed 1 --test-count 1 --json");
-    let mut findings = String::new();
+    let mut waivers = String::new();
     for name in [
         "test-fails-without-faults/broken/Wrong@",
         "failed-test/twice/Wrong@/after-recovery",
         "failed-test/never/Wrong@/after-recovery",
     ] {
         let name = format!("a/commands-pass/{name}");
-        let failures = gate().expect_code(INVALID).json()["summary"]["failures"].clone();
+        let failures = gate().expect_code(INVALID).json()["summary"]["violations"].clone();
         assert_eq!(failures[&name]["status"], "new", "{failures}");
-        findings += &format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01\n");
-        fs::write(service.join("findings.toml"), &findings).unwrap();
+        waivers += &format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01\n");
+        fs::write(service.join("findings.toml"), &waivers).unwrap();
     }
     assert_eq!(swept(&gate().expect_code(0))[1..], [0, 0]);
 }
@@ -233,7 +233,7 @@ fn a_failure_before_any_fault_has_a_story() {
     let service = service("db LPOP jobs");
     checked_by("bash check.sh", service.path(), "sim")
         .expect_code(INVALID)
-        .expect_words(&["without any fault", "worker → db  LPOP jobs"]);
+        .expect_words(&["before any fault took effect", "worker → db  LPOP jobs"]);
 }
 
 const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='old'><failure type='A'/></testcase></testsuite>\" > $1/a.xml";
@@ -241,9 +241,9 @@ const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='o
 /// Returns a service with a gate, which knows that one of its tests always fails.
 pub fn service_with_known_failure(steps: &str) -> TempDir {
     let service = service(steps);
-    let findings = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
+    let waivers = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
     for (file, text) in
-        [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("findings.toml", findings)]
+        [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("findings.toml", waivers)]
     {
         fs::write(service.path().join(file), text).unwrap();
     }

@@ -15,7 +15,7 @@ use crate::common::{
 
 /// The number of runs, each killed at a random moment. A failing assertion prints the seed from which the moments were drawn.
 const MOMENTS: u64 = if IS_FULL_SIZE { 10 } else { VICTIMS.len() as u64 };
-const LONGEST_MS: u64 = 6_000;
+const MAX_MS: u64 = 6_000;
 
 /// The process that is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ fn sigkill_at_random_moments_leaves_nothing_behind() {
         std::env::var("LABRYS_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(20_261_121);
     let mut checked = 0;
     for (moment, victim) in (0..MOMENTS).zip(VICTIMS.into_iter().cycle()) {
-        let after = Duration::from_millis(Seed(seed).fork_index(moment).0 % LONGEST_MS);
+        let after = Duration::from_millis(Seed(seed).fork_index(moment).0 % MAX_MS);
         let case = format!("seed {seed}, moment {moment} ({victim:?}, {after:?})");
         checked += u64::from(kill_after(victim, after, &case));
     }

@@ -24,6 +24,7 @@ pub fn build() -> Result<()> {
     source_files(Path::new(""), &mut files)?;
     copy_sources(&files)?;
     succeed(crate::tools::mdbook()?.arg("build"))?;
+    copy_bug_reports(&files)?;
     list_directories(Path::new(BOOK))?;
 
     let mut problems = Vec::new();
@@ -72,6 +73,21 @@ fn copy_sources(files: &[PathBuf]) -> Result<()> {
     // mdBook expects the summary at the top, so its links move up by one directory.
     let summary = read(Path::new("docs/SUMMARY.md"))?.replace("](", "](docs/").replace("](docs/../", "](");
     fs::write(source.join("SUMMARY.md"), summary).context("writing the summary")
+}
+
+/// Copies the bug reports in `systems/NAME/reports/` as preformatted text. They are not chapters, but chapters link to them.
+fn copy_bug_reports(files: &[PathBuf]) -> Result<()> {
+    for file in files {
+        let Some(directory) = file.parent() else { continue };
+        if directory.starts_with("systems") && directory.ends_with("reports") {
+            let text = read(file)?.replace('&', "&amp;").replace('<', "&lt;");
+            let html = format!("<!doctype html>\n<meta charset=\"utf-8\">\n<pre>{text}</pre>\n");
+            fs::create_dir_all(Path::new(BOOK).join(directory))
+                .and_then(|()| fs::write(Path::new(BOOK).join(file).with_extension("html"), html))
+                .with_context(|| format!("copying {}", file.display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Gives `directory` and each directory below it an `index.html`, so that links to directories work on any web server.

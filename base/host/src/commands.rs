@@ -100,15 +100,9 @@ pub struct MembershipCommands {
     pub remove: CommandLine,
     /// Makes a member the leader.
     pub transfer: CommandLine,
-    /// Makes several changes through a joint configuration. For each type of change that is needed, its argument is appended:
-    /// `joint_promote`, `joint_remove` or `joint_demote`.
+    /// Makes several changes through a joint configuration. `{promoted}`, `{removed}` and `{demoted}` stand for comma-separated member
+    /// ids. An argument such as `--remove={removed}` is left out if its list is empty.
     pub joint: CommandLine,
-    /// The argument that `joint` gets for promotions. `{ids}` stands for the comma-separated member ids.
-    pub joint_promote: String,
-    /// Like `joint_promote`, for removals.
-    pub joint_remove: String,
-    /// Like `joint_promote`, for demotions.
-    pub joint_demote: String,
     /// The program of a daemon that joins, if it is not the node's usual one: e.g. a script that waits until the member has been added.
     pub joiner_program: Option<PathBuf>,
     /// Arguments of a daemon that joins as member `{id}`.

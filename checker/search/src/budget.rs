@@ -204,12 +204,12 @@ impl Default for Pulse {
 
 impl Pulse {
     /// The initial and maximum number of steps between two clock reads.
-    pub const MOST_STEPS: u64 = 1 << 10;
+    pub const MAX_STEPS: u64 = 1 << 10;
     const SLOW: Duration = Duration::from_millis(16);
     const FAST: Duration = Duration::from_millis(4);
 
     pub fn new() -> Pulse {
-        Pulse { steps: Self::MOST_STEPS, last_check: None }
+        Pulse { steps: Self::MAX_STEPS, last_check: None }
     }
 
     /// Checks the time limit and returns the number of steps until the next check.
@@ -221,7 +221,7 @@ impl Pulse {
             if passed > Self::SLOW {
                 self.steps = (self.steps / 4).max(1);
             } else if passed < Self::FAST {
-                self.steps = (2 * self.steps).min(Self::MOST_STEPS);
+                self.steps = (2 * self.steps).min(Self::MAX_STEPS);
             }
         }
         self.last_check = now;

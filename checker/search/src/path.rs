@@ -15,7 +15,7 @@ use crate::budget::{Exhausted, Pace};
 pub type PathId = u32;
 
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct PathNode {
     before: PathId,
     taken: Taken,
     /// The level at which it was taken.
@@ -26,7 +26,7 @@ struct Step {
 
 #[derive(Debug, Default)]
 pub struct Paths {
-    steps: Vec<Step>,
+    steps: Vec<PathNode>,
     /// The size that triggers the next collection.
     collect_at: usize,
 }
@@ -36,7 +36,7 @@ impl Paths {
     const COLLECT_FROM: usize = 1 << 16;
 
     pub fn push(&mut self, before: PathId, taken: Taken, level: u32, hidden: u32) -> PathId {
-        append(&mut self.steps, Step { before, taken, level, hidden });
+        append(&mut self.steps, PathNode { before, taken, level, hidden });
         u32::try_from(self.steps.len() - 1).expect("fewer than 2^32 steps fit in memory")
     }
 
@@ -77,10 +77,10 @@ impl Paths {
     }
 
     pub fn bytes(&self) -> usize {
-        self.steps.capacity() * size_of::<Step>()
+        self.steps.capacity() * size_of::<PathNode>()
     }
 
-    fn to(&self, end: PathId) -> Vec<Step> {
+    fn to(&self, end: PathId) -> Vec<PathNode> {
         let mut steps = Vec::new();
         let mut at = end;
         while at != Self::ROOT {
@@ -177,7 +177,7 @@ struct Before {
 /// Returns the state before the first step and after each step.
 fn states(
     start: StateId,
-    steps: &[Step],
+    steps: &[PathNode],
     problem: &Problem,
     compiled: &mut Compiled<'_>,
     pace: &mut Pace<'_>,

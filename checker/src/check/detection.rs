@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_history::{Event, EventKind, History, Operation, Step, Value};
+use labrys_history::{Event, EventKind, History, MicroOp, Operation, Value};
 
 use crate::builtin::catalog::{ModelId, declarations};
 use crate::builtin::declaration::{Argument, Declaration, Detection, Keys, Levels, Property};
@@ -139,7 +139,7 @@ fn values_in<'h>(event: &'h Event, model: &Declaration) -> Vec<(&'static str, &'
     match (function.names[0], function.argument, event.kind) {
         ("txn", ..) => {
             let steps =
-                Step::all_in(&event.value).filter(|step| step.f != "r" || event.kind == EventKind::Ok);
+                MicroOp::all_in(&event.value).filter(|step| step.f != "r" || event.kind == EventKind::Ok);
             steps.map(|step| (step.f, step.value)).collect()
         }
         ("delete", ..) => Vec::new(),

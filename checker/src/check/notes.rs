@@ -129,7 +129,7 @@ fn on_isolation(check: &CheckVerdict, spec: &CheckSpec) -> Option<String> {
     }
     (*unordered > 0 && model_of(spec) == Some(DataModel::RwRegister.declaration())).then(|| {
         format!(
-            "the order of {unordered} written values is unknown, so some anomalies may be missing. If each key by itself is \
+            "the order of {unordered} written values is unknown, so some violations may have been missed. If each key by itself is \
              linearizable, add --assume linearizable-keys"
         )
     })

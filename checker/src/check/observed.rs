@@ -1,6 +1,6 @@
 //! Finds out whether any result concerns an object that the history updates. If none does, a store that drops everything would pass. O(n).
 
-use labrys_history::{Completion, EventKind, History, Operation, Outcome, Step, Value, is_read};
+use labrys_history::{Completion, EventKind, History, MicroOp, Operation, Outcome, Value, is_read};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::question::keys_in_argument;
@@ -159,7 +159,7 @@ fn parts<'h>(
     let value = if let Completion::Ok { value, .. } = operation.completion() { value } else { &Value::Nil };
     match model.keys {
         Keys::InArguments if function.names.contains(&"txn") => {
-            let steps = Step::all_in(if value.is_nil() { operation.value() } else { value });
+            let steps = MicroOp::all_in(if value.is_nil() { operation.value() } else { value });
             steps
                 .map(|step| (object(Some(step.key)), if step.f == "r" { Mode::Read } else { Mode::Write }))
                 .collect()
@@ -221,7 +221,7 @@ fn has_result(
         (Completion::Ok { .. }, Mode::ReadWrite) => true,
         // The results of a transaction are those of its reads.
         (Completion::Ok { value, .. }, Mode::Write)
-            if operation.f() == "batch" || Step::all_in(value).next().is_some() =>
+            if operation.f() == "batch" || MicroOp::all_in(value).next().is_some() =>
         {
             false
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use labrys_history::{History, Operation, Step, Value, argument, read_value};
+use labrys_history::{History, MicroOp, Operation, Value, argument, read_value};
 use rustc_hash::FxHashMap;
 
 use super::{CheckConfig, CheckSpec, detection, is_run, unfit, usage};
@@ -320,7 +320,7 @@ fn map_of(entries: BTreeMap<Value, Value>) -> Value {
 pub(super) fn keys_in_argument<'h>(operation: &Operation<'h>) -> Vec<&'h Value> {
     let argument = operation.value();
     match (operation.f(), argument.as_sequence()) {
-        ("txn", _) => Step::all_in(argument).map(|step| step.key).collect(),
+        ("txn", _) => MicroOp::all_in(argument).map(|step| step.key).collect(),
         _ if operation.key().is_some() => Vec::new(),
         (_, Some([key, _])) => vec![key],
         _ => vec![argument],

@@ -300,7 +300,7 @@ fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
         (differ(|a, b| a.nil_read == b.nil_read), "what a read without a value means (--nil-read)"),
     ];
     let open: Vec<&str> = open.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what).collect();
-    let reason = format!("the verdict depends on what the file leaves open: {}", open.join(", and "));
+    let reason = format!("the verdict depends on what the file does not specify: {}", open.join(", and "));
     Verdict { spec: spec.clone(), readings, ..undecided(&reason) }
 }
 

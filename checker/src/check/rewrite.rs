@@ -1,7 +1,7 @@
 //! Applies a reading to a history. Events keep their indices, so evidence refers to the original history too. O(size of the history).
 
 use labrys_history::{
-    Event, EventKind, FOUND, History, NULL_WORDS, Outcome, ReadOptions, Step, Value, is_read, only_returns,
+    Event, EventKind, FOUND, History, MicroOp, NULL_WORDS, Outcome, ReadOptions, Value, is_read, only_returns,
 };
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -19,7 +19,7 @@ fn rewritten(history: &History, rewrite: impl Fn(&mut Event)) -> History {
     history.with_events(events)
 }
 
-fn is_nil_read(step: &Step<'_>) -> bool {
+fn is_nil_read(step: &MicroOp<'_>) -> bool {
     step.f == "r" && step.value.is_nil()
 }
 
@@ -39,7 +39,7 @@ fn is_committed_transaction(event: &Event) -> bool {
 pub(super) fn has_nil_reads(history: &History) -> bool {
     client_events(history).any(|event| {
         reads_nil(event)
-            || is_committed_transaction(event) && Step::all_in(&event.value).any(|step| is_nil_read(&step))
+            || is_committed_transaction(event) && MicroOp::all_in(&event.value).any(|step| is_nil_read(&step))
     })
 }
 
@@ -52,7 +52,7 @@ pub(super) fn without_nil_reads(history: &History) -> History {
             let steps = event.value.as_sequence().unwrap_or_default().iter();
             event.value = Value::Vector(
                 steps
-                    .filter(|step| !Step::parse(step).is_some_and(|step| is_nil_read(&step)))
+                    .filter(|step| !MicroOp::parse(step).is_some_and(|step| is_nil_read(&step)))
                     .cloned()
                     .collect(),
             );

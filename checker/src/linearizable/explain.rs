@@ -16,8 +16,8 @@ use labrys_search::differing;
 use rustc_hash::FxHashSet;
 
 use super::anomaly;
+use super::bad_read::{BadRead, Origin, Writes};
 use super::erased::{Call, Erased, Operations, State};
-use super::finding::{Finding, Origin, Writes};
 use super::impasse::{Impasse, Order, guarded};
 use super::minimal::Prefix;
 use super::reason::{self, Reason, Replayed};
@@ -26,7 +26,7 @@ use crate::support::sort::sort_by_numbers;
 use crate::types::interval::{Completed, Interval};
 use crate::types::model::Model;
 use crate::types::verdict::{
-    Anomaly, Candidate, ExplanationPart, MinimalHistory, NonLinearizable, Step, Surviving,
+    Anomaly, Candidate, ExplanationPart, LinearizedOperation, MinimalHistory, NonLinearizable, Surviving,
 };
 
 /// Maximum number of steps of the longest linearization in the evidence. The last ones are kept.
@@ -80,14 +80,14 @@ pub(crate) fn explain(
     evidence
 }
 
-/// Returns the evidence for a finding about the blocked operation of `prefix`, which need not be the first violation.
-pub(super) fn explain_finding(
+/// Returns the evidence for a bad read about the blocked operation of `prefix`, which need not be the first violation.
+pub(super) fn explain_bad_read(
     prefix: &Prefix<'_>,
     key: Option<&Value>,
     writes: &Writes<'_>,
-    finding: &Finding<'_>,
+    bad_read: &BadRead<'_>,
 ) -> NonLinearizable {
-    let (minimal, reason) = of_finding(prefix, writes, finding);
+    let (minimal, reason) = of_bad_read(prefix, writes, bad_read);
     let mut evidence = NonLinearizable { minimal: Some(minimal), ..unexplained(&prefix.ending) };
     set_reason(&mut evidence, reason, prefix.intervals, key);
     evidence
@@ -134,8 +134,8 @@ enum Shown {
 fn counterexample(prefix: &Prefix<'_>, anomaly: Option<Anomaly>) -> Result<(MinimalHistory, Shown), String> {
     prefix.meter.check_time().map_err(|why| why.to_string())?;
     let writes = Writes::of(&prefix.model, prefix.intervals);
-    if let Some(finding) = writes.findings(prefix.ending.blocked).next() {
-        let (minimal, reason) = of_finding(prefix, &writes, &finding);
+    if let Some(bad_read) = writes.bad_reads(prefix.ending.blocked).next() {
+        let (minimal, reason) = of_bad_read(prefix, &writes, &bad_read);
         return Ok((minimal, Shown::Reason(reason)));
     }
     let replayed = Replayed::of(prefix, prefix.minimal()?);
@@ -143,10 +143,10 @@ fn counterexample(prefix: &Prefix<'_>, anomaly: Option<Anomaly>) -> Result<(Mini
     Ok((replayed.evidence(), shown))
 }
 
-fn of_finding(prefix: &Prefix<'_>, writes: &Writes<'_>, finding: &Finding<'_>) -> (MinimalHistory, Reason) {
-    let anomaly = reason::anomaly_of(writes, prefix.ending.blocked, finding);
-    let (minimal, missed) = prefix.of_finding(finding);
-    (Replayed::of(prefix, minimal).evidence(), reason::of_finding(prefix, anomaly, finding, missed))
+fn of_bad_read(prefix: &Prefix<'_>, writes: &Writes<'_>, bad_read: &BadRead<'_>) -> (MinimalHistory, Reason) {
+    let anomaly = reason::anomaly_of(writes, prefix.ending.blocked, bad_read);
+    let (minimal, missed) = prefix.of_bad_read(bad_read);
+    (Replayed::of(prefix, minimal).evidence(), reason::of_bad_read(prefix, anomaly, bad_read, missed))
 }
 
 /// If `evidence` is about a value that nothing wrote, but a failed operation tried to, makes that operation the explanation. The search
@@ -169,13 +169,14 @@ pub(super) fn blame_failed_write(
     all.extend(&Vec::from_iter(failed.iter().map(|operation| operation.without_completion()))).ok()?;
     let (model, intervals) = all.erased();
     let blocked = intervals.iter().position(|interval| interval.operation == evidence.operation)? as u32;
-    let is_unwritten = |finding: &Finding<'_>| matches!(finding.origin, Origin::Nowhere | Origin::Future(_));
-    let finding = Writes::of(&model, &intervals[..first_attempt]).findings(blocked).find(is_unwritten)?;
+    let is_unwritten =
+        |bad_read: &BadRead<'_>| matches!(bad_read.origin, Origin::Nowhere | Origin::Future(_));
+    let bad_read = Writes::of(&model, &intervals[..first_attempt]).bad_reads(blocked).find(is_unwritten)?;
     let meter = &Meter::new(Budget::unlimited());
     let prefix =
         Prefix { model, intervals: &intervals, ending: Ending::of(&intervals, blocked), order: None, meter };
     let mut attempts = (first_attempt as u32..intervals.len() as u32).rev();
-    let reason = attempts.find_map(|attempt| reason::of_failed_write(&prefix, &finding, attempt))?;
+    let reason = attempts.find_map(|attempt| reason::of_failed_write(&prefix, &bad_read, attempt))?;
     let attempt = &intervals[reason.named[0] as usize];
     let writer = failed.iter().find(|operation| operation.invoke_index() == attempt.operation)?;
     let completed =
@@ -260,7 +261,7 @@ impl Ending {
 
 /// The evidence obtained by replaying an order.
 struct Explained {
-    steps: Vec<Step>,
+    steps: Vec<LinearizedOperation>,
     omitted: u64,
     state: String,
     candidates: Vec<Candidate>,
@@ -363,7 +364,7 @@ struct Replay<'r> {
     /// The description of the state after the last of `steps`.
     described: String,
     /// The most recent steps. `omitted` counts the earlier ones.
-    steps: VecDeque<Step>,
+    steps: VecDeque<LinearizedOperation>,
     omitted: u64,
     lengthened: Vec<u32>,
 }
@@ -411,7 +412,7 @@ impl<'r> Replay<'r> {
             self.omitted += 1;
         }
         let described = self.model.describe_state(&self.state);
-        self.steps.push_back(Step {
+        self.steps.push_back(LinearizedOperation {
             operation: self.intervals[position as usize].operation,
             description: self.model.describe_call(self.call(position)),
             state: differing(&described, &self.described),

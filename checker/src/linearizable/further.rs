@@ -1,17 +1,17 @@
 //! Looks for other anomalies in a partition that is not linearizable, so that its first violation does not hide the next.
 //!
-//! A search ends at the first operation that has no place. But a [`Finding`](super::finding::Finding) holds whatever happened before, and
-//! dropping pure calls never creates a violation. So every operation is examined for findings, and the search is repeated without the pure
-//! calls that are known to be wrong. After a wrong call that changes the state, only findings are reported.
+//! A search ends at the first operation that has no place. But a [`BadRead`](super::bad_read::BadRead) holds whatever happened before, and
+//! dropping pure calls never creates a violation. So every operation is examined for bad reads, and the search is repeated without the pure
+//! calls that are known to be wrong. After a wrong call that changes the state, only bad reads are reported.
 
 use std::collections::BTreeSet;
 
 use labrys_history::Value;
 use labrys_search::budget::Meter;
 
+use super::bad_read::Writes;
 use super::erased::Operations;
-use super::explain::{Ending, explain_finding};
-use super::finding::Writes;
+use super::explain::{Ending, explain_bad_read};
 use super::minimal::Prefix;
 use super::{Algorithm, Outcome, Turn, anomaly, answer, explained, reason};
 use crate::types::class::Role;
@@ -46,10 +46,10 @@ pub(super) fn further(
             order: None,
             meter,
         };
-        for finding in writes.findings(position).take_while(|_| writes.work() < WORK_LIMIT) {
+        for bad_read in writes.bad_reads(position).take_while(|_| writes.work() < WORK_LIMIT) {
             wrong.insert(interval.operation);
-            if seen.insert(reason::anomaly_of(&writes, position, &finding)) {
-                found.push(explain_finding(&prefix, key, &writes, &finding));
+            if seen.insert(reason::anomaly_of(&writes, position, &bad_read)) {
+                found.push(explain_bad_read(&prefix, key, &writes, &bad_read));
             }
         }
         if writes.work() >= WORK_LIMIT {

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::types::checker::bug_report;
 use crate::types::verdict::{CutShort, ExplanationPart};
 
-/// An algorithm's finding that a partition is not linearizable.
+/// An algorithm's conclusion that a partition is not linearizable.
 #[derive(Clone, Debug)]
 pub(crate) struct Impasse {
     /// Position of the operation whose completion ends the shortest non-linearizable prefix.

@@ -1,6 +1,6 @@
 //! Reduces a non-linearizable partition to a minimal counterexample. There are three ways, and the first that gives a few operations wins.
 //!
-//! 1. A [`Finding`] names two or three operations that contradict each other by real time alone.
+//! 1. A [`BadRead`] names two or three operations that contradict each other by real time alone.
 //! 2. A model with a class has rules by which operations can be dropped. This module applies them.
 //! 3. [`labrys_search::counterexample`] works for any model.
 //!
@@ -23,9 +23,9 @@ use labrys_search::budget::{Account, Exhausted, Meter};
 use labrys_search::counterexample::{self, Violation};
 use rustc_hash::FxHashSet;
 
+use super::bad_read::{BadRead, Origin};
 use super::erased::{Call, Erased, State};
 use super::explain::Ending;
-use super::finding::{Finding, Origin};
 use super::is_non_linearizable;
 use super::polynomial::{self, Answer};
 use super::removal::Removal;
@@ -103,17 +103,20 @@ impl Prefix<'_> {
 
     /// Returns the counterexample that consists of the blocked operation, the write of the value that it found, and a write that it missed.
     /// The position of the latter comes second.
-    pub fn of_finding(&self, finding: &Finding<'_>) -> (Minimal, Option<u32>) {
-        let (model, latest) = (self.model, finding.overwriters.first().copied());
+    pub fn of_bad_read(&self, bad_read: &BadRead<'_>) -> (Minimal, Option<u32>) {
+        let (model, latest) = (self.model, bad_read.overwriters.first().copied());
         let minimal = |start, others: [Option<u32>; 2]| {
             let positions = others.into_iter().flatten().chain([self.ending.blocked]).collect();
             (Minimal { start, positions, is_minimal: true }, others[1])
         };
         // The latest write is only context for a value that nothing had written.
         let context = || latest.filter(|&latest| model.step(&model.init(), self.call(latest)).is_some());
-        let source = match finding.origin {
+        let source = match bad_read.origin {
             // An earlier delete adds nothing to the story of an object that vanished, nor does an initial value.
-            _ if finding.is_absence() && !matches!(finding.seen, Effect::Expected(_)) && latest.is_some() => {
+            _ if bad_read.is_absence()
+                && !matches!(bad_read.seen, Effect::Expected(_))
+                && latest.is_some() =>
+            {
                 None
             }
             Origin::Write(source) => Some(source),
@@ -124,7 +127,7 @@ impl Prefix<'_> {
         // Conditional writes are legal only in some states. Choose one that makes the counterexample legal without the blocked operation.
         let overwriter_from = |start: &State| {
             let state = source.map_or(Some(start.clone()), |source| model.step(start, self.call(source)))?;
-            let mut tried = finding.overwriters.iter().copied().take(OVERWRITERS_TRIED);
+            let mut tried = bad_read.overwriters.iter().copied().take(OVERWRITERS_TRIED);
             tried.find(|&overwriter| model.step(&state, self.call(overwriter)).is_some())
         };
         if let Some(overwriter) = overwriter_from(&model.init()) {
@@ -133,7 +136,7 @@ impl Prefix<'_> {
         // Without an order, the prefix may have an earlier violation, and the rules would reduce it to that one.
         if model.class().is_some()
             && self.order.is_some()
-            && !finding.is_absence()
+            && !bad_read.is_absence()
             && let Ok(reduced) = by_rules(self, &Vec::from_iter(source.into_iter().chain(latest)))
             && reduced.positions.len() <= SMALL
         {

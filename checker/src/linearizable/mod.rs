@@ -9,14 +9,14 @@
 //! - `polynomial` decides well-known data types without a search. Either kind of algorithm ends with an order or an `impasse`.
 //! - `in_sequence` keeps a client's operations in program order when their timestamps tie.
 //! - `linearization` replays every order found before the verdict is `valid`.
-//! - `explain`, `surviving`, `finding`, `minimal`, `anomaly` and `reason` build the evidence for an invalid partition; `further` looks for
+//! - `explain`, `surviving`, `bad_read`, `minimal`, `anomaly` and `reason` build the evidence for an invalid partition; `further` looks for
 //!   other anomalies in it. [`removal`] says which operations a counterexample can do without.
 
 mod anomaly;
+mod bad_read;
 mod erased;
 mod explain;
 mod facts;
-mod finding;
 mod further;
 mod impasse;
 mod in_sequence;
@@ -250,10 +250,10 @@ fn search(
 
 /// Returns whether real time alone rules out something that one of `operations` observed.
 #[cfg(test)]
-pub(crate) fn has_finding(operations: &Operations<'_>) -> bool {
+pub(crate) fn has_bad_read(operations: &Operations<'_>) -> bool {
     let (model, intervals) = operations.erased();
-    let writes = finding::Writes::of(&model, &intervals);
-    (0..intervals.len() as u32).any(|position| writes.findings(position).next().is_some())
+    let writes = bad_read::Writes::of(&model, &intervals);
+    (0..intervals.len() as u32).any(|position| writes.bad_reads(position).next().is_some())
 }
 
 /// Returns the evidence for an impasse of the partition with `key`.

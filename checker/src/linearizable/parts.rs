@@ -111,7 +111,7 @@ pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckV
         ("partitions-not-checked", not_checked.into()),
     ];
     let not_checked = Vec::from_iter((not_checked > 0).then(|| {
-        format!("{not_checked} of the keys, because checking stops at the first violation (to go on: labrys check --all RUN_OR_FILE)")
+        format!("{not_checked} of the keys, because checking stops at the first violation (to continue: labrys check --all RUN_OR_FILE)")
     }));
     let verdict = CheckVerdict::new(Linearizable::NAME, validity, reason, numbers);
     CheckVerdict { partitions, not_checked, ..verdict }
@@ -122,15 +122,15 @@ fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
     let validity = partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
     let mut worst = partitions.iter().filter(|partition| partition.validity == validity);
     let (Some(first), true) = (worst.next(), validity != Validity::Valid) else { return String::new() };
-    let keys = |number: usize| if number == 1 { "key is" } else { "keys are" };
+    let keys = |number: usize| if number == 1 { "key is".to_owned() } else { format!("{number} keys are") };
     let others = match worst.count() {
         0 => String::new(),
-        more if validity == Validity::Invalid => format!(" {more} more {} not linearizable.", keys(more)),
-        more => format!(" {more} more {} undecided.", keys(more)),
+        more if validity == Validity::Invalid => format!(" Another {} not linearizable.", keys(more)),
+        more => format!(" Another {} undecided.", keys(more)),
     };
     let rest = match not_checked {
         0 => String::new(),
-        rest => format!(" {rest} other {} not checked.", keys(rest)),
+        rest => format!(" Another {} not checked.", keys(rest)),
     };
     let is_unnamed = first.key.is_null() || validity == Validity::Invalid;
     let key = if is_unnamed { String::new() } else { format!("Key {}: ", first.key) };

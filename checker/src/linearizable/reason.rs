@@ -6,14 +6,14 @@ use labrys_history::Value;
 use labrys_search::counterexample::{self, Missed};
 use labrys_search::differing;
 
+use super::bad_read::{BadRead, Origin, Writes, is_explained_by};
 use super::erased::{Call, State};
-use super::finding::{Finding, Origin, Writes, is_explained_by};
 use super::minimal::{Minimal, Prefix};
 use crate::types::access::Effect;
 use crate::types::class::Class;
 use crate::types::interval::Interval;
 use crate::types::model::Model;
-use crate::types::verdict::{Anomaly, MinimalHistory, MinimalOperation, Step};
+use crate::types::verdict::{Anomaly, LinearizedOperation, MinimalHistory, MinimalOperation};
 
 /// Maximum length of a value or a call in a sentence, in characters.
 const TEXT_LIMIT: usize = 100;
@@ -27,7 +27,7 @@ pub(super) struct Reason {
     pub key: Option<Value>,
     /// A short summary, e.g. `#1258 read 4 instead of 1`.
     pub headline: String,
-    /// The full explanation, e.g. `#1258 read 4 after write 1 (#1229) had completed. Only 1 was possible. 4 was written by #1194.`
+    /// The full explanation, e.g. `#1258 read 4 after write 1 (#1229) had completed. Only 1 was possible. The value 4 was written by #1194.`
     pub text: String,
     /// The positions of the operations that the text names, besides the blocked one.
     pub named: Vec<u32>,
@@ -81,7 +81,7 @@ impl<'r> Replayed<'r> {
     pub fn evidence(&self) -> MinimalHistory {
         let Prefix { model, intervals, ending, .. } = *self.prefix;
         let texts: Vec<String> = self.states.iter().map(|state| model.describe_state(state)).collect();
-        let step = |(&position, pair): (&u32, &[String])| Step {
+        let step = |(&position, pair): (&u32, &[String])| LinearizedOperation {
             operation: intervals[position as usize].operation,
             description: model.describe_call(self.prefix.call(position)),
             state: differing(&pair[1], &pair[0]),
@@ -200,36 +200,40 @@ pub(super) fn refused(operation: u64, call: &str, refusal: Option<&str>, anomaly
     }
 }
 
-/// Returns the anomaly of a finding about the operation at `observer`.
-pub(super) fn anomaly_of(writes: &Writes<'_>, observer: u32, finding: &Finding<'_>) -> Anomaly {
+/// Returns the anomaly of a bad read about the operation at `observer`.
+pub(super) fn anomaly_of(writes: &Writes<'_>, observer: u32, bad_read: &BadRead<'_>) -> Anomaly {
     let is_set = writes.model.class() == Some(Class::Set);
-    match finding.origin {
-        _ if matches!(finding.seen, Effect::Expected(_)) => Anomaly::ImpossibleCas,
+    match bad_read.origin {
+        _ if matches!(bad_read.seen, Effect::Expected(_)) => Anomaly::ImpossibleCas,
         Origin::Future(_) | Origin::Nowhere if is_set => Anomaly::UnexpectedElement,
-        Origin::Initial | Origin::Write(_) if is_set && finding.is_absence() => {
-            if writes.is_found_later(observer, finding.key) { Anomaly::StaleRead } else { Anomaly::LostWrite }
+        Origin::Initial | Origin::Write(_) if is_set && bad_read.is_absence() => {
+            if writes.is_found_later(observer, bad_read.key) {
+                Anomaly::StaleRead
+            } else {
+                Anomaly::LostWrite
+            }
         }
-        _ if finding.is_absence() => Anomaly::VanishedObject,
+        _ if bad_read.is_absence() => Anomaly::VanishedObject,
         Origin::Initial | Origin::Write(_) => Anomaly::StaleRead,
         Origin::Future(_) => Anomaly::ReadFromTheFuture,
         Origin::Nowhere => Anomaly::UnwrittenValue,
     }
 }
 
-/// Explains a finding about the blocked operation. `missed` is the overwriter that the counterexample contains.
-pub(super) fn of_finding(
+/// Explains a bad read about the blocked operation. `missed` is the overwriter that the counterexample contains.
+pub(super) fn of_bad_read(
     prefix: &Prefix<'_>,
     anomaly: Anomaly,
-    finding: &Finding<'_>,
+    bad_read: &BadRead<'_>,
     missed: Option<u32>,
 ) -> Reason {
     let Prefix { model, intervals, ending, .. } = *prefix;
     let is_set = model.class() == Some(Class::Set);
-    let key = key_of(prefix, finding);
+    let key = key_of(prefix, bad_read);
     let id = |position: u32| format!("#{}", intervals[position as usize].operation);
-    let (observer, seen) = (id(ending.blocked), seen(finding, is_set));
+    let (observer, seen) = (id(ending.blocked), seen(bad_read, is_set));
     if let Some(missed) = missed
-        && finding.is_absence()
+        && bad_read.is_absence()
         && anomaly != Anomaly::ImpossibleCas
     {
         let (object, verb) = if is_set { (seen.as_str(), "added") } else { ("the object", "written") };
@@ -243,16 +247,16 @@ pub(super) fn of_finding(
     }
     let is_plain_read = !is_set
         && model.accesses(prefix.call(ending.blocked)).len() == 1
-        && matches!(finding.seen, Effect::Found(_));
+        && matches!(bad_read.seen, Effect::Found(_));
     let (subject, verb) =
         if is_plain_read { (observer.clone(), "read") } else { (name(prefix, ending.blocked), "found") };
     let after = missed.map(|missed| {
         format!(" after {} ({}) had completed", brief(&model.describe_call(prefix.call(missed))), id(missed))
     });
     // The first possible value is that of the latest write. The others come from writes that the counterexample does not have.
-    let has_latest = !is_set && missed.is_some() && missed == finding.overwriters.first().copied();
+    let has_latest = !is_set && missed.is_some() && missed == bad_read.overwriters.first().copied();
     let (mut instead, mut only) = (String::new(), String::new());
-    if has_latest && let [latest, others @ ..] = &finding.possible[..] {
+    if has_latest && let [latest, others @ ..] = &bad_read.possible[..] {
         let latest = brief(&latest.to_string());
         instead = format!(" instead of {latest}");
         if others.is_empty() {
@@ -260,8 +264,14 @@ pub(super) fn of_finding(
         }
     }
     let written = if is_set { "added" } else { "written" };
-    let it = if finding.seen == Effect::FoundAny && !is_set { "It" } else { &seen };
-    let (origin, source) = match finding.origin {
+    let it = if is_set {
+        format!("The element {seen}")
+    } else if matches!(bad_read.seen, Effect::FoundAny | Effect::Changed) {
+        "It".to_owned()
+    } else {
+        format!("The value {seen}")
+    };
+    let (origin, source) = match bad_read.origin {
         Origin::Initial => (format!("{it} is the initial value."), None),
         Origin::Write(source) => (format!("{it} was {written} by {}.", id(source)), Some(source)),
         Origin::Future(later) => {
@@ -278,20 +288,20 @@ pub(super) fn of_finding(
     }
 }
 
-/// Explains a finding of a value that only the failed operation `writer` tried to write. Returns `None` if it did not.
-pub(super) fn of_failed_write(prefix: &Prefix<'_>, finding: &Finding<'_>, writer: u32) -> Option<Reason> {
+/// Explains a bad read of a value that only the failed operation `writer` tried to write. Returns `None` if it did not.
+pub(super) fn of_failed_write(prefix: &Prefix<'_>, bad_read: &BadRead<'_>, writer: u32) -> Option<Reason> {
     let wrote_it = |effect| match effect {
-        Effect::Wrote(value) => is_explained_by(finding.seen, Some(value)),
-        Effect::Changed => finding.seen == Effect::FoundAny,
+        Effect::Wrote(value) => is_explained_by(bad_read.seen, Some(value)),
+        Effect::Changed => bad_read.seen == Effect::FoundAny,
         Effect::Found(_) | Effect::FoundAny | Effect::Expected(_) => false,
     };
     let accesses = prefix.model.accesses(prefix.call(writer));
-    accesses.iter().find(|access| access.keys.contains(finding.key) && wrote_it(access.effect))?;
+    accesses.iter().find(|access| access.keys.contains(bad_read.key) && wrote_it(access.effect))?;
     let is_set = prefix.model.class() == Some(Class::Set);
-    let headline = format!("#{} read {}", prefix.ending.operation, seen(finding, is_set));
+    let headline = format!("#{} read {}", prefix.ending.operation, seen(bad_read, is_set));
     Some(Reason {
         anomaly: Anomaly::ReadOfFailedWrite,
-        key: key_of(prefix, finding),
+        key: key_of(prefix, bad_read),
         text: format!(
             "{headline}, which only {} wrote. That operation failed, so it must not be visible.",
             name(prefix, writer)
@@ -301,15 +311,15 @@ pub(super) fn of_failed_write(prefix: &Prefix<'_>, finding: &Finding<'_>, writer
     })
 }
 
-/// Returns the key of a finding, unless it is that of the whole partition or an element of a set.
-fn key_of(prefix: &Prefix<'_>, finding: &Finding<'_>) -> Option<Value> {
-    (prefix.model.class().is_none() && !finding.key.is_nil()).then(|| finding.key.clone())
+/// Returns the key of a bad read, unless it is that of the whole partition or an element of a set.
+fn key_of(prefix: &Prefix<'_>, bad_read: &BadRead<'_>) -> Option<Value> {
+    (prefix.model.class().is_none() && !bad_read.key.is_nil()).then(|| bad_read.key.clone())
 }
 
-/// Formats what a finding's operation found: a value, or the element of a set.
-fn seen(finding: &Finding<'_>, is_set: bool) -> String {
-    match finding.seen {
-        _ if is_set => brief(&finding.key.to_string()),
+/// Formats what a bad read's operation found: a value, or the element of a set.
+fn seen(bad_read: &BadRead<'_>, is_set: bool) -> String {
+    match bad_read.seen {
+        _ if is_set => brief(&bad_read.key.to_string()),
         Effect::Found(value) | Effect::Expected(value) | Effect::Wrote(value) => brief(&value.to_string()),
         Effect::FoundAny | Effect::Changed => "the object".to_owned(),
     }

@@ -266,7 +266,7 @@ impl fmt::Display for Gap {
             Gap::FailsOnKey { function, key, is_certain: false, attempts } => {
                 write!(
                     out,
-                    "`{function}` on key {key} after the last fault: it failed to the end, in {attempts}"
+                    "`{function}` on key {key} after the last fault: it kept failing until the run ended, in {attempts}"
                 )
             }
             Gap::NoFinalPhase => out

@@ -42,7 +42,7 @@ anomalies! {
     // Registers and maps.
     StaleRead "stale-read" "Stale read" "A read returned a value that a completed write had already replaced.",
     StaleUpdate "stale-update" "Update of a stale state" "An update acted on a state that a completed operation had already replaced.",
-    VanishedObject "vanished-object" "Vanished object" "An operation found nothing where a completed write had put a value.",
+    VanishedObject "vanished-object" "Stale read (not found)" "An operation found nothing where a completed write had put a value.",
     LostWrite "lost-write" "Lost write" "The effect of an acknowledged write is missing from the later reads.",
     UnwrittenValue "unwritten-value" "Read of an unwritten value" "A read returned a value that no operation wrote.",
     ReadOfFailedWrite "read-of-failed-write" "Read of a failed write" "A read returned the value of a write that had failed.",
@@ -131,9 +131,9 @@ anomalies! {
 
     // Reported by a node, or by a user's command or checker.
     FailedCommand "failed-command" "Failed command" "A command of the workload exited with an error after a fault, and reported no failed test.",
-    FailsWithoutFaults "fails-without-faults" "Fails without faults" "A command of the workload exited with an error before any fault had taken effect, and reported no failed test.",
+    FailsWithoutFaults "fails-without-faults" "Command failed" "A command of the workload exited with an error before any fault had taken effect, and reported no failed test.",
     FailedTest "failed-test" "Failed test" "A command of the workload reported a failed test after a fault.",
-    TestFailsWithoutFaults "test-fails-without-faults" "Test fails without faults" "A command of the workload reported a failed test before any fault had taken effect.",
+    TestFailsWithoutFaults "test-fails-without-faults" "Test failed" "A command of the workload reported a failed test before any fault had taken effect.",
     BrokenInvariant "broken-invariant" "Broken invariant" "A node, or a checker of your own, reported that an invariant does not hold.",
 }
 

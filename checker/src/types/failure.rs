@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
-pub use crate::support::gist::gist;
+pub use crate::support::slug::slug;
 
 /// The identity of a failure. It has no keys, values, nodes or times, so it stays the same when the failure recurs with another seed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

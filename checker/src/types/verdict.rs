@@ -307,7 +307,7 @@ impl Evidence {
 pub struct Broken {
     /// The kind of the violation.
     pub anomaly: Anomaly,
-    /// The name of this kind of violation: the one that a user's checker gave it, or the gist of a node's message.
+    /// The name of this kind of violation: the one that a user's checker gave it, or the slug of a node's message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Whether a user's checker gave the name.
@@ -335,7 +335,7 @@ impl fmt::Display for Broken {
         let on_key = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
         let name = match &self.name {
             Some(name) if self.is_named_by_user => format!(" {name}"),
-            // A gist would only repeat the message.
+            // A slug would only repeat the message.
             Some(_) | None => String::new(),
         };
         write!(formatter, "{}{name}{on_key}: {}", self.anomaly.title(), self.what)
@@ -489,7 +489,7 @@ pub struct NonLinearizable {
     /// A longest legal order that includes every operation completed before `prefix_end`; only its last steps if it is
     /// long. Crashed operations appear only where needed, and do not count towards the length. After a truncated search
     /// or a polynomial algorithm, it is the longest order found, extended greedily.
-    pub longest_linearization: Vec<Step>,
+    pub longest_linearization: Vec<LinearizedOperation>,
     /// The number of steps omitted from the start of `longest_linearization`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted_steps: u64,
@@ -582,7 +582,7 @@ pub struct MinimalHistory {
     /// A legal order of these operations, except the one that cannot be linearized, with the states that they alone lead to. Empty if
     /// none is known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub linearization: Vec<Step>,
+    pub linearization: Vec<LinearizedOperation>,
     /// Whether the removal of every operation was tried. False if the budget ran out.
     pub is_minimal: bool,
 }
@@ -611,7 +611,7 @@ fn is_zero(number: &u64) -> bool {
 
 /// An operation in a linearization.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Step {
+pub struct LinearizedOperation {
     /// Index of the invocation.
     pub operation: u64,
     /// The operation as text, e.g. `write 3` or `read → 1`.

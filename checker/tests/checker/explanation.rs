@@ -85,7 +85,7 @@ fn the_reason_names_the_key_and_counts_the_keys_that_were_not_checked() {
     let verdict = verdict_on(text);
     assert_eq!(
         verdict.checks[0].reason,
-        "Read of an unwritten value on key \"a\": #2 read 2 after write 1 (#0) had completed. Only 1 was possible. 2 was never written. 1 other \
+        "Read of an unwritten value on key \"a\": #2 read 2 after write 1 (#0) had completed. Only 1 was possible. The value 2 was never written. Another \
          key is not checked."
     );
     assert_eq!(verdict.checks[0].partitions.len(), 1);
@@ -106,15 +106,15 @@ fn the_reason_of_a_stale_read_names_first_the_write_that_it_missed() {
     for (text, reason) in [
         (
             format!("{during}; 3 inv w4; 3 ok; 3 inv r; 3 ok 0; 0 ok; 1 ok; 2 ok"),
-            "Stale read: #5 read 0 after write 4 (#3) had completed. 0 is the initial value.",
+            "Stale read: #5 read 0 after write 4 (#3) had completed. The value 0 is the initial value.",
         ),
         (
             "0 inv w7; 0 ok; 0 inv c7>8; 0 ok; 1 inv r; 1 ok 7".to_owned(),
-            "Stale read: #4 read 7 after cas 7 → 8 (#2) had completed. Only 8 was possible. 7 was written by #0.",
+            "Stale read: #4 read 7 after cas 7 → 8 (#2) had completed. Only 8 was possible. The value 7 was written by #0.",
         ),
         (
             format!("{during}; 3 inv w4; 4 inv w5; 5 inv r; 5 ok 9; 0 ok; 1 ok; 2 ok; 3 ok; 4 ok"),
-            "Read of an unwritten value: #5 read 9. 9 was never written.",
+            "Read of an unwritten value: #5 read 9. The value 9 was never written.",
         ),
     ] {
         let verdict = verdict_on(&text);

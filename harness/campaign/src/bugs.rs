@@ -9,7 +9,8 @@ use serde::Serialize;
 
 use crate::{RunRequest, RunResult, Runner, Series};
 
-/// Returns the bugs of `system`, by default of all built-in systems but the textbook, or only the one with this `name`.
+/// Returns the bugs of `system`, or only the one called `name`. By default, covers every built-in system
+/// except `textbook`.
 pub fn select(system: Option<&str>, name: Option<&str>) -> Result<Vec<Bug>> {
     let systems: Vec<String> = match system {
         Some(system) => vec![labrys_catalog::find(system)?.name],
@@ -28,7 +29,7 @@ pub fn select(system: Option<&str>, name: Option<&str>) -> Result<Vec<Bug>> {
     Ok(selected)
 }
 
-/// A bug, and the runs that have tried it.
+/// An attempt to reproduce a bug: its runs and their controls.
 #[allow(missing_docs, reason = "see `Bug`")]
 #[derive(Serialize)]
 pub struct Attempt {
@@ -57,15 +58,9 @@ impl Attempt {
         }
     }
 
-    /// Runs `series` for the bug and for its control, with these `overrides`. Skips it if a version is missing, unless `install` is set.
-    pub fn make(
-        bug: &Bug,
-        overrides: &TestOptions,
-        install: bool,
-        series: &Series,
-        runner: &Runner,
-    ) -> Attempt {
-        if let Err(missing) = prepare(bug, install) {
+    /// Runs `series` for the bug and for its control, with these `overrides`. Skips it if a version is missing.
+    pub fn make(bug: &Bug, overrides: &TestOptions, series: &Series, runner: &Runner) -> Attempt {
+        if let Err(missing) = check_installed(bug) {
             (runner.log)(&format!("{} {}: skipped: {missing}", bug.system, bug.name));
             return Attempt { skipped: Some(missing), ..Attempt::of(bug) };
         }
@@ -87,13 +82,10 @@ impl Attempt {
     }
 }
 
-/// Checks that the versions for the bug and for its control are installed; with `install`, installs them.
-fn prepare(bug: &Bug, install: bool) -> Result<(), String> {
+/// Checks that the versions for the bug and for its control are installed.
+fn check_installed(bug: &Bug) -> Result<(), String> {
     for is_control in [false, true] {
         let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
-        if install {
-            labrys_catalog::install(&system).map_err(|error| error.to_string())?;
-        }
         let found = labrys_catalog::find(&system).map_err(|error| error.to_string())?;
         let command = found.description.install.as_deref().unwrap_or_default();
         find_programs(&found).map_err(|_| format!("{system} is not installed ({command})"))?;

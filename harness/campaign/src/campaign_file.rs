@@ -1,4 +1,4 @@
-//! [`CampaignFile`]: a file of options, and the run that it may belong to.
+//! [`CampaignFile`]: a campaign's options, and the recorded run that they came from, if any.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use labrys_reports::story::Story;
 use crate::run::{Listener, Message, Original, Purpose, Recording, RunRequest, Until};
 use crate::runs::{RecordedRun, read_json, read_optional};
 
-/// A file of options. If it lies in the directory of a simulated run, simulated runs of it get that run's paths and variables.
+/// A campaign file. If it is in the directory of a simulated run, new simulated runs reuse that run's paths
+/// and environment variables.
 pub struct CampaignFile {
-    /// Its options. Files that are not here are taken from where that run was made.
+    /// The options. Paths that do not exist here are resolved against the original run's working directory.
     pub options: TestOptions,
     run: Option<RunDirectory>,
     recording: Option<Arc<Recording>>,
@@ -85,7 +86,7 @@ impl CampaignFile {
         }
     }
 
-    /// Returns whether the run that the file belongs to has already shown the violations and the story of `replay`.
+    /// Returns whether the original run already reported the same violations and story as `replay`.
     pub fn has_shown(&self, replay: &RecordedRun<'_>) -> bool {
         let (Some(run), Some(story)) = (&self.run, &replay.description.story) else { return false };
         read_json::<Story>(&run.story()).is_some_and(|earlier| earlier == *story)
@@ -96,7 +97,7 @@ impl CampaignFile {
 
 /// Adapts the options of a run that was made in the directory `origin` to the current one.
 fn relocate(options: &mut TestOptions, origin: &Path, listener: Listener<'_>) {
-    // The output directory of a gate in CI is not the colleague's.
+    // A run that was made elsewhere, e.g. in CI, must not dictate the output directory here.
     if std::env::current_dir().is_ok_and(|here| here != origin) {
         options.out.take_if(|out| out.is_absolute());
     }

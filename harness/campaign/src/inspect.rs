@@ -1,4 +1,5 @@
-//! Replays a simulated run up to some time, and runs a command among its stopped processes.
+//! Replays a simulated run up to a given time, and runs a command in its sandbox while its processes are
+//! stopped.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -24,9 +25,11 @@ pub enum Place {
     Event(u64),
 }
 
-/// Replays `run` up to `place`, by default the moment of its cause, and runs `command` there, by default a shell.
+/// Replays `run` up to `place`, and runs `command` there. The defaults are the moment that `labrys shrink`
+/// found to cause the violation, and a shell.
 ///
-/// The command needs the terminal, so this process becomes the supervisor. It must have one thread.
+/// The command needs the terminal, so this process becomes the simulator's supervisor. It must have one
+/// thread.
 pub fn inspect(
     run: &RunDirectory,
     place: Option<Place>,
@@ -48,7 +51,7 @@ pub fn inspect(
     let mut execution = Execution::new(&request, &config, &system, &directory, listener)?;
     if let Some(recording) = &request.recording {
         recording
-            .doubts(&config, &execution.supervision)
+            .replay_warnings(&config, &execution.supervision)
             .into_iter()
             .map(Message::Warning)
             .for_each(listener);
@@ -57,7 +60,7 @@ pub fn inspect(
     execution.supervision.probes.stop_at = Some(at);
     let mut status = None;
     labrys_simulator::inspect(&execution.supervision, |mounts| {
-        status = Some(visit(mounts, command, listener))
+        status = Some(run_in_namespace(mounts, command, listener))
     })
     .map_err(explained)?;
     status.context("the replay has ended before that time, so it differs from the recorded run")?
@@ -72,7 +75,7 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
         }
         None => {
             let cause = crate::runs::read_optional::<Cause>(&run.cause())?;
-            // The times of a cause that names a report belong to that other run.
+            // If the cause links to another run's report, its times refer to that run.
             let moment = cause.filter(|cause| cause.report.is_none()).and_then(|cause| cause.moment());
             let Some([_, (time_ns, _)]) = moment else { bail!("say where to stop, e.g. with --at 3.2s") };
             time_ns
@@ -84,7 +87,7 @@ fn time_of(place: Option<Place>, run: &RunDirectory) -> Result<Duration> {
 }
 
 /// Runs `command` in the mount namespace `mounts`.
-fn visit(mounts: &Path, command: &[OsString], listener: Listener<'_>) -> Result<ExitStatus> {
+fn run_in_namespace(mounts: &Path, command: &[OsString], listener: Listener<'_>) -> Result<ExitStatus> {
     let mut enter = Command::new("nsenter");
     enter.arg(format!("--mount={}", mounts.display()));
     enter.args(["--preserve-credentials", "sh", "-c", r#"cd "$0" && exec "$@""#, DIRECTORY]).args(command);

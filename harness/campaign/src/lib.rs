@@ -1,11 +1,12 @@
 //! Performs runs: one, or many.
 //!
-//! [`Runner::run`] is the one way into a run. It takes a [`RunRequest`] and returns a [`RunResult`], on any testbed; [`run`] has what
-//! happens in between.
+//! [`Runner::run`] is the one way into a run. It takes a [`RunRequest`] and returns a [`RunResult`], on any
+//! testbed; [`run`] has what happens in between.
 //!
-//! A *campaign* is a file of test options; together with a seed, it determines one run. [`Runner::run_series`] runs a campaign with many
-//! [`Seeds`]. The [`gate`] runs several campaigns and tolerates known failures. [`shrink`] minimizes a failing run, and [`inspect`] stops
-//! its replay. [`runs`] writes reports and the index of many runs, and [`server`] serves it.
+//! A *campaign* is a file of test options; together with a seed, it determines one run.
+//! [`Runner::run_series`] runs a campaign with many [`Seeds`]. The [`gate`] runs several campaigns and
+//! tolerates known violations. [`shrink`] minimizes an invalid run, and [`inspect`] stops its replay.
+//! [`runs`] writes reports and the index of many runs, and [`server`] serves it.
 //!
 //! This crate prints nothing for people: see [`Message`] and [`Runner::log`].
 
@@ -29,7 +30,7 @@ pub mod shrink;
 mod sweep;
 pub mod system_check;
 
-use labrys_recorded::{problems, result};
+use labrys_recorded::{result, violations};
 
 pub use campaign_file::CampaignFile;
 pub use labrys_recorded::files;

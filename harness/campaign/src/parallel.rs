@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
+/// Each job is a thread, so an absurd `--jobs` must not be taken literally.
 const MAX_JOBS: u64 = 1024;
 
 /// Returns the number of threads for `tasks` tasks: `requested`, or one per core, but never more than there are tasks.

@@ -24,7 +24,7 @@ pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
     config.unavailable.push(Family::Resource);
     let mut missing = missing_families(&system, TestbedKind::Netns);
     if config.clock_by == ClockControl::Libfaketime {
-        // It has no effect on many programs, and breaks the timers of others.
+        // On real nodes, a clock fault has no effect on many programs, and breaks the timers of others.
         missing.push(Family::Clock);
     }
     let faults = planned(&config).ok()?.schedule.faults;
@@ -32,6 +32,6 @@ pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
         return None;
     }
     let has_all_faults = faults.iter().all(|it| !missing.contains(&it.fault.family()));
-    // A longer campaign counts on virtual time.
+    // A longer campaign is only practical in virtual time.
     (has_all_faults && config.time_limit <= TIME_LIMIT_BOUNDS.1).then_some(config)
 }

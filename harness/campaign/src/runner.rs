@@ -10,7 +10,7 @@ use labrys_checker::verdict::{Anomaly, Validity};
 use labrys_harness::config::{Sweep, TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_reports::Problem;
+use labrys_reports::ViolationSummary;
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 
@@ -27,11 +27,11 @@ pub struct Runner {
     pub program: PathBuf,
     /// Receives lines of progress and warnings about many runs.
     pub log: fn(&str),
-    /// What it adds to the [`results`](RunRequest::results) of each request.
+    /// Added to the [`results`](RunRequest::results) of each request.
     pub results: Vec<PathBuf>,
-    /// The limits of a request that stands for a sweep.
+    /// Limits for sweeps.
     pub sweep: SweepLimits,
-    /// What it adds to the [`known`](RunRequest::known) failures of each request.
+    /// Added to the [`known`](RunRequest::known) violations of each request.
     pub(crate) known: BTreeSet<String>,
     /// Whether simulated runs go to real nodes instead, where that is possible.
     pub(crate) prefers_real_nodes: bool,
@@ -57,15 +57,16 @@ impl Runner {
 
     /// Returns a runner whose series go through `ledger`.
     pub fn with_ledger(mut self, ledger: &Arc<Ledger>) -> Runner {
-        // With `--out .`, it lies among the user's files.
+        // With `--out .`, the ledger is among the user's files, and must be hidden from the programs under
+        // test.
         if !ledger.path().parent().is_some_and(labrys_harness::output::is_output) {
             self.results.push(crate::files::from_here(ledger.path()).into());
         }
         Runner { ledger: Some(Arc::clone(ledger)), ..self }
     }
 
-    /// Performs a run, which writes a run directory. If the request names a failure and the run passes, further runs decide whether that
-    /// is fixed, and the result may be that of one of them.
+    /// Performs a run, which writes a run directory. If the request names a violation and the run passes,
+    /// further runs decide whether that is fixed, and the result may be that of one of them.
     pub fn run(&self, request: &RunRequest, listener: Listener<'_>) -> RunResult {
         self.run_until(request, None, listener)
     }
@@ -94,12 +95,12 @@ impl Runner {
             if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
                 result.add_undecided(
                     SWEEP,
-                    "a list of points ends at its first failure. Give that point a campaign of its own",
+                    "a list of points ends at its first violation. Give that point a campaign of its own",
                 );
             }
             match &request.options.failure {
                 Some(failure) if config.capabilities().replays => {
-                    // Only a whole sweep shows a fix.
+                    // Verifying a fix needs a complete sweep, so ignore this runner's limits.
                     let whole = Runner {
                         sweep: SweepLimits { shard: Shard::default(), deadline: None, ..self.sweep.clone() },
                         ..self.clone()
@@ -158,7 +159,7 @@ impl Runner {
         deadline: Option<Instant>,
         listener: Listener<'_>,
     ) -> anyhow::Result<RunResult> {
-        // The first seeds of the shards are consecutive, but all must list the same points.
+        // Shards start at consecutive seeds. Use the first shard's seed, so that all list the same points.
         let request = &request.clone().with_seed(seed.saturating_sub(self.sweep.shard.number - 1));
         let perform = |request: &RunRequest, listener: Listener<'_>| {
             let call = || self.call(request, &request.configure()?.0, deadline, listener);
@@ -179,8 +180,10 @@ impl Runner {
         Ok(RunResult { seed, ..sweeper.sweep()? })
     }
 
-    /// A series shows only how many runs are done, but a sweep is a long one.
+    /// Logs a sweep's progress periodically. A series otherwise reports only finished runs, and a sweep
+    /// counts as one long run.
     fn log_progress(&self, message: &Message, logged: &mut Instant) {
+        /// Often enough to show that the sweep is alive, without flooding a CI log.
         const INTERVAL: Duration = Duration::from_secs(20);
         if let Message::Progress(line) = message
             && self.ledger.is_some()
@@ -206,7 +209,7 @@ impl Runner {
         child::call(&self.program, run::COMMAND, &resolved, deadline, listener)
     }
 
-    /// Performs one of many runs. Of its messages, only failures and new warnings are logged.
+    /// Performs one of many runs. Of its messages, only violations and new warnings are logged.
     pub fn run_quietly(&self, request: &RunRequest) -> RunResult {
         self.run(request, &|message| self.log_new_warning(request, message))
     }
@@ -233,12 +236,15 @@ impl Runner {
         series: &Series,
         on_result: impl Fn(&RunResult) + Sync,
     ) -> Vec<RunResult> {
-        // Only lower seeds count, so the first run with a problem has its story, whatever the number of jobs.
-        let seen: Mutex<Vec<(u64, Problem)>> = Mutex::default();
+        // Only lower seeds count, so the first run with a violation has its story, whatever the number of jobs.
+        let seen: Mutex<Vec<(u64, ViolationSummary)>> = Mutex::default();
         series.execute(jobs_for(&request.options, series.jobs, series.seeds.remaining()), |seed| {
             let mut request = RunRequest { is_one_of_many: true, ..request.clone().with_seed(seed) };
             request.seen.extend(
-                lock(&seen).iter().filter(|(other, _)| *other <= seed).map(|(_, problem)| problem.clone()),
+                lock(&seen)
+                    .iter()
+                    .filter(|(other, _)| *other <= seed)
+                    .map(|(_, violation)| violation.clone()),
             );
             let result = match &self.ledger {
                 Some(ledger) => ledger.perform(self, &request, seed),
@@ -247,8 +253,8 @@ impl Runner {
             if !result.is(Validity::Valid)
                 && let Some(summary) = result.run_directory.as_deref().and_then(runs::recorded)
             {
-                let new = summary.problems.into_iter().filter(|problem| request.is_new(problem));
-                lock(&seen).extend(new.map(|problem| (seed, problem)));
+                let new = summary.violations.into_iter().filter(|violation| request.is_new(violation));
+                lock(&seen).extend(new.map(|violation| (seed, violation)));
             }
             on_result(&result);
             result

@@ -11,7 +11,7 @@ use labrys_reports::runs::RunSummary;
 use labrys_seed::Seed;
 
 use crate::files::write_file;
-use crate::{RunResult, configure, problems};
+use crate::{RunResult, configure, violations};
 
 /// Writes `directory/runs.json`, which lists those of `runs` that have no run directory on this machine. `campaign` is the file that
 /// holds `options`.
@@ -28,7 +28,7 @@ pub fn write_list(
             if result.error.is_none() { config.as_ref().map(|config| config.time_limit) } else { None };
         let summary = RunSummary {
             seed: Some(result.seed),
-            problems: problems::of_violations(&result.violates),
+            violations: violations::summarize(&result.violates),
             duration_ms: length.map(|length| length.as_millis() as u64),
             command: repeat.as_ref().map(|it| format!("{it} --seed {}", result.seed)).unwrap_or_default(),
             ..RunSummary::of(config.as_ref().map(describe_config).unwrap_or_default())

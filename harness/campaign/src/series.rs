@@ -13,7 +13,8 @@ use crate::{RunResult, Shard, in_parallel};
 /// Runs record their seed as a TOML integer.
 const MAX_SEED: u64 = i64::MAX as u64;
 
-/// After this many consecutive runs without a verdict, the environment is considered broken.
+/// After this many consecutive runs without a verdict, the environment is considered broken. A single error
+/// may be transient.
 pub(crate) const MAX_CONSECUTIVE_ERRORS: u64 = 3;
 
 /// The seeds of a series: an arithmetic progression.

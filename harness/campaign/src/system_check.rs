@@ -25,7 +25,7 @@ pub const COMMAND: &str = "system-check-process";
 /// The file with the standard error of client programs, in the directory of a check.
 pub const CLIENTS_LOG: &str = "clients.log";
 
-/// What to check. The fields mean what the options of a run do.
+/// The settings of a check. Each field has the meaning of the run option with the same name.
 #[derive(Serialize, Deserialize)]
 #[allow(missing_docs, reason = "see `TestOptions`")]
 pub struct SystemCheck {
@@ -105,7 +105,7 @@ impl SystemCheck {
         let hosts = testbed.hosts().into_iter().zip(directories).collect();
         let cluster = Cluster::new(system, hosts, &settings)?;
         let trial = Trial::new(&cluster, self.recovery_timeout).with_workload(workload).run(|step| {
-            tell(Message::Step(step.what.to_owned(), step.finding.clone()));
+            tell(Message::Step(step.what.to_owned(), step.status.clone()));
         });
         let runtime = tokio::runtime::Runtime::new()?;
         let works = runtime.block_on(

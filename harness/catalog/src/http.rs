@@ -27,7 +27,8 @@ use crate::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp}
 
 pub const NAME: &str = "http";
 
-/// Maximum length of a response body quoted in an error.
+/// Maximum length of a response body quoted in an error. Enough for a message, without copying a whole error
+/// page into the history.
 const MAX_QUOTED_BYTES: usize = 200;
 
 /// Client settings. A request template is `METHOD PATH BODY`.

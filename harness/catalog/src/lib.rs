@@ -311,7 +311,8 @@ fn system_for(options: &mut TestOptions) -> Result<System, ConfigError> {
     defaults.name = defaults.name.take().or(name.map(str::to_owned));
     if has_command(options) || has_command(defaults) && options.workload.is_none() {
         let plain = TestConfig::defaults();
-        // Starting a program costs far more than an operation, and the options about keys mean nothing.
+        // Use a low rate, because starting a program costs far more than an operation. The options about keys
+        // do not apply to commands, so keep them from being randomized.
         *defaults = TestOptions {
             workload: Some(NO_WORKLOAD.to_owned()),
             rate: Some(if options.capabilities().has_virtual_time { 1.0 } else { 4.0 }),
@@ -343,11 +344,11 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
     if options.capabilities().has_virtual_time {
-        settle_date(&mut options);
+        default_date(&mut options);
     }
     let has_own_kinds = options.nemesis.is_some();
     let mut options = options.or(system.description.defaults.clone());
-    settle_sweep(&mut options, &system)?;
+    default_sweep(&mut options, &system)?;
     system.description.register_secrets(&options)?;
     // With `swarm`, if the user chose no faults, the fault kinds are drawn or come from the system's defaults. Any of those kinds that
     // does not fit into the fault plan is dropped at the end of this function.
@@ -355,7 +356,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(&system, options.testbed.unwrap_or_default());
-        // A seed must mean the same run wherever it is replayed.
+        // Assume a fixed number of cores, so that a seed gives the same run on every machine.
         let cores = if options.capabilities().replays {
             2
         } else {
@@ -406,7 +407,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
 pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
     let is_plain = match options.command.as_deref().unwrap_or_default() {
         [] => false,
-        // A template may be in an image.
+        // An absolute path that does not exist here may be a template inside an image.
         [word] => !Path::new(word).is_dir() && (!word.starts_with('/') || Path::new(word).exists()),
         [_, ..] => true,
     };
@@ -414,7 +415,7 @@ pub fn can_sweep(options: &TestOptions, system: &System) -> bool {
 }
 
 /// Gives `sweep` its default, and keeps random faults out of a sweep.
-fn settle_sweep(options: &mut TestOptions, system: &System) -> Result<(), ConfigError> {
+fn default_sweep(options: &mut TestOptions, system: &System) -> Result<(), ConfigError> {
     let is_possible = can_sweep(options, system);
     let has_chosen_faults = options.nemesis.is_some()
         || options.faults.is_some()
@@ -434,7 +435,7 @@ fn settle_sweep(options: &mut TestOptions, system: &System) -> Result<(), Config
 }
 
 /// Gives `date` its default, unless it is set.
-fn settle_date(options: &mut TestOptions) {
+fn default_date(options: &mut TestOptions) {
     if options.date.as_ref().is_none_or(String::is_empty) {
         options.date = Some(humantime::format_rfc3339(labrys_simulator::next_midnight()).to_string());
     }
@@ -485,7 +486,7 @@ mod tests {
                 "defect = ['sharded-late-prewrite']",
                 "--defect: `sharded-late-prewrite` is a defect of the sharded",
             ),
-            ("system = 'etcd'\ndefect = ['bad-luck']", "--defect: `etcd` has no bugs to enable"),
+            ("system = 'etcd'\ndefect = ['bad-luck']", "--defect: `etcd` has no defects to enable"),
             (
                 "system = 'etcd'\nworkload = 'kafka'",
                 "--workload: `etcd` does not support `kafka`. Use register",

@@ -167,7 +167,7 @@ enum Reply {
     /// An array of strings.
     List(Vec<String>),
     Error(String),
-    /// A line that begins no reply.
+    /// A line that is not the start of any RESP reply.
     Garbled(String),
 }
 

@@ -29,12 +29,16 @@ use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
+/// Half of the default operation timeout, so that an unreachable node is reported as such and not as a
+/// timeout.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Maximum number of redirects that one operation follows.
+/// Maximum number of redirects that one operation follows. One normally reaches the leader. The limit allows
+/// for a change of leader, and ends a loop.
 const MAX_REDIRECTS: usize = 3;
 
-/// Maximum size of a reply that a client reads.
+/// Maximum size of a reply that a client reads. Far more than a register needs, but a garbled length cannot
+/// exhaust the memory.
 pub(crate) const MAX_REPLY_BYTES: usize = 1 << 20;
 
 /// The meaning of a node's reply.

@@ -12,7 +12,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use walkdir::{DirEntry, WalkDir};
 
-/// The space that a file or a directory takes on a disk, beyond its content.
+/// The disk space charged for each file or directory, beyond its content: one typical file system block.
 const ENTRY_BYTES: u64 = 4096;
 
 /// Writes the regular files below `directory` as a compressed archive, in a folder called `name`.

@@ -65,7 +65,7 @@ pub fn usage(error: impl Into<anyhow::Error>) -> anyhow::Error {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// Whose fault it is.
+    /// The category of the error, which decides the exit code.
     pub kind: ErrorKind,
     /// What went wrong, where, and how to fix it.
     pub message: String,

@@ -35,7 +35,7 @@ pub fn install_in_child() -> io::Result<()> {
 fn install_handlers(can_be_forced: bool) -> io::Result<()> {
     let ignored = ignored_signals()?;
     if ignored & (1 << (Signal::SIGCHLD as i32 - 1)) != 0 {
-        // While this one is ignored, the kernel discards the exit status of each child.
+        // Stop ignoring SIGCHLD, or the kernel would discard the exit status of each child.
         signal_hook::flag::register(Signal::SIGCHLD as i32, Arc::default())?;
     }
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {

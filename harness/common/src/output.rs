@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 /// The default of `--out`.
 pub const DEFAULT: &str = "labrys-runs";
 
-/// Where the harness and the nodes find `--out`, while it looks empty in the user's project.
+/// The path under which the harness and the nodes access `--out` while its original path is hidden from them.
 pub const MOVED_OUT: &str = "/run/labrys-runs";
 
 /// The file in `--out` that collects the states of all runs.
 pub const REACHED: &str = ".reached.jsonl";
-/// The same for their I/O points.
+/// The file in `--out` that collects the I/O points of all runs.
 pub const IO_POINTS: &str = ".io-points.jsonl";
 
 const MARK: &str = ".gitignore";
@@ -67,7 +67,7 @@ pub fn create(directory: &Path, content: Content) -> io::Result<()> {
     Ok(())
 }
 
-/// Marks the new directory of a run, unless it lies in output already.
+/// Marks the new directory of a run, unless it is already inside an output directory.
 pub fn mark_run(run: &Path) -> io::Result<()> {
     if run.ancestors().skip(1).take(2).any(is_output) {
         Ok(())
@@ -134,7 +134,8 @@ pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
     found
 }
 
-/// A directory that cannot be listed has none that a program could find.
+/// Returns the subdirectories. Errors are ignored, because the programs under test could not list the
+/// directory either.
 fn subdirectories(directory: &Path) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())

@@ -37,7 +37,7 @@ macro_rules! files {
 
 files! {
     config: "test.toml";
-    /// The options of a series of simulated runs, stored with the first failure.
+    /// The options of a series of simulated runs, stored with the first violation.
     campaign: "campaign.toml";
     /// The settings with which the history is checked, such as the model.
     spec: "internal/check.json";
@@ -56,26 +56,27 @@ files! {
     /// The standard error of client programs.
     clients_log: "nodes/clients.log";
     verdict: "verdict.json";
-    /// What `labrys shrink` has found to be the cause of the failure.
+    /// What `labrys shrink` has found to be the cause of the violation.
     cause: "internal/cause.json";
-    /// The steps that concern the failure of a simulated run.
+    /// The steps related to the violation of a simulated run.
     story: "internal/story.json";
-    /// The verdicts of the same run with steady clocks, if a simulated run with clock steps was not valid.
+    /// The verdicts of the controls without clock steps, if a simulated run with clock steps was not valid.
     steady_verdicts: "internal/verdicts-with-steady-clocks.json";
-    /// What the nodes did before that failure, one step on each line.
+    /// What the nodes did before the violation, one step on each line.
     steps: "internal/steps.txt";
     report: "report";
-    /// The user's own programs, if a simulated run has failed. In an archive, no tool takes them for a part of the project.
+    /// The user's own programs, saved for replaying a violation. They are archived, so that no tool mistakes
+    /// them for a part of the project.
     programs: "internal/programs.tar";
     /// What a replay of a simulated run restores, and is compared with.
     recording: "internal/replay.json";
-    /// The stops and the time of each program of a simulated run.
+    /// How often the simulator stopped each program, and how much time each took.
     costs: "internal/costs.json";
     /// The outcomes of the runs that `labrys shrink` has tried.
     trials: "internal/shrunk.trials.jsonl";
     /// The results for CI, which a series keeps even if it deletes the history.
     suite: "internal/suite.json";
-    /// Exists while remote machines may have something of the run.
+    /// A marker that exists while remote machines may still hold files of the run.
     unfetched: "internal/unfetched";
     /// Labrys's own files.
     internal: "internal";
@@ -83,7 +84,8 @@ files! {
     nodes: "nodes";
 }
 
-/// Maximum number of runs with the same seed that start in the same second.
+/// Maximum number of runs with the same seed that start in the same second. It only bounds the search for an
+/// unused name.
 const MAX_RUNS_PER_SECOND: u32 = 1_000;
 
 impl RunDirectory {

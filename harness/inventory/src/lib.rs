@@ -154,7 +154,8 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// Reads the file that a campaign in `directory` has named, if it has. It lies beside the campaign, or else in the current directory.
+    /// If a campaign in `directory` names an inventory file, reads it. Looks beside the campaign first, and
+    /// then in the current directory.
     pub fn read_named(&mut self, directory: &Path) -> Result<(), String> {
         let Some(name) = &self.file else { return Ok(()) };
         let beside = directory.join(name);

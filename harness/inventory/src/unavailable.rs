@@ -1,4 +1,4 @@
-//! Errors of machines that may pass.
+//! Transient errors of remote machines.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Obstacle {
-    /// One refuses the login, or has a full disk, a port in use or the like. If it has never worked, that is a mistake in the set-up.
+    /// A machine refuses the login, or has a full disk, a port in use or the like. If it has never worked, it
+    /// is misconfigured.
     Unready,
-    /// One does not answer, or was lost during a run.
+    /// A machine does not respond, or was lost during a run.
     Unreachable,
 }
 
-/// An error that waiting may cure.
+/// An error that may go away by itself, so that retrying makes sense.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Unavailable {

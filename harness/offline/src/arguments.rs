@@ -1,4 +1,4 @@
-//! The arguments of `labrys check`, as messages and proposed commands need them.
+//! Formats the arguments of `labrys check` for messages and suggested commands.
 
 use std::path::PathBuf;
 

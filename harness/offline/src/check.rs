@@ -17,7 +17,8 @@ use crate::files::{Extent, Found, FromRun, Origin};
 use crate::read::{budget, read};
 use crate::refusal;
 
-/// The limits for the further checks behind the notes on other consistency levels.
+/// The limits for checking a history at other levels. They are small, because the result is only a note and
+/// should not delay the verdict.
 const NOTES_TIME_LIMIT: Duration = Duration::from_secs(1);
 const NOTES_MEMORY_LIMIT_BYTES: usize = 256 << 20;
 
@@ -37,11 +38,12 @@ pub struct Check<'a> {
 
 /// A history with its verdict.
 pub struct Checked {
-    /// The history, and what its reader has noted.
+    /// The history, with the warnings from reading it.
     pub read: ReadReport,
     /// Its verdict.
     pub verdict: Verdict,
-    /// What tells whether it could be a part of a longer history, if other files are checked too.
+    /// The clients, indices and times that it covers. Set if other files are checked too, which could be
+    /// parts of the same history.
     pub extent: Option<Extent>,
 }
 
@@ -58,7 +60,8 @@ impl Check<'_> {
         self.judge(found, read, spec, started)
     }
 
-    /// Checks `whole`, which the user has not asked for. Returns `None` if its files are no history together.
+    /// Checks the joined files in `whole` as one history, although the user has not asked for that. Returns
+    /// `None` if they do not form one.
     fn try_joined(&self, whole: &Found) -> Option<Checked> {
         let spec = (self.spec)(CheckSpec::default());
         let started = Instant::now();

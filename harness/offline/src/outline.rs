@@ -1,4 +1,5 @@
-//! [`Outline`]: the fields of a file in JSON or CSV, with examples. Nothing here gives them a meaning.
+//! [`Outline`]: the fields of a file in JSON or CSV, with examples. It is used in error messages, and does
+//! not interpret the fields.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +18,11 @@ pub enum Layout {
     Lines,
     /// Objects of several lines each, one after the other.
     Concatenated,
-    /// An array, after these subscripts of Python.
+    /// An array at this path, written as Python subscripts such as `["events"]`.
     Array(String),
     /// A table with this separator.
     Table(char),
-    /// Likewise, without a header.
+    /// A table with this separator, and without a header.
     Rows(char),
 }
 
@@ -37,7 +38,7 @@ pub struct Outline {
     pub layout: Layout,
     pub first: Json,
     pub count: usize,
-    /// By their subscripts in Python, such as `["request"]["key"]`.
+    /// The fields by path, written as Python subscripts such as `["request"]["key"]`.
     pub fields: BTreeMap<String, Field>,
     pub has_fractions: bool,
 }

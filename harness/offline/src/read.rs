@@ -33,8 +33,8 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
     })
 }
 
-/// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown verdict, as it does when the checker
-/// exceeds one. Any other problem of the file is a usage error.
+/// Reads a history within the limits of `spec`. Exceeding a limit gives the exit code of an unknown verdict,
+/// as it does when the checker exceeds one. Any other error in the file is a usage error.
 pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
     let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();

@@ -1,4 +1,5 @@
-//! What follows the refusal of a file: its record beside the one that Labrys needs, and the skeleton of a filter between them.
+//! The error message for a file that cannot be checked. It shows one of the file's records, the record that
+//! Labrys needs, and the skeleton of a Python filter that converts one to the other.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use crate::outline::{Layout, Outline, shortened};
 const NEEDED: &str =
     r#"{"client": 0, "op": "get", "key": "x", "result": 7, "status": "ok", "start": 10, "end": 15}"#;
 
-/// Each `?` is a syntax error, so no meaning can be left out by mistake. One array is printed last, so a filter that fails gives no history.
+/// The part of the filter that the user fills in. Each `?` is a syntax error, so none can be overlooked. The
+/// filter prints only at its end, so a crash cannot produce a partial history.
 const BLANKS: &str = r#"    history.append({
         "client": ?,  # has one operation in flight; None if that is not known
         "op": ?,      # get, put, delete, cas, append, add, txn, ...: see --help
@@ -31,7 +33,7 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
     let mut message = text::line(error);
     let offset = match error {
         ReadError::Io { .. } | ReadError::TooLarge { .. } => return message,
-        // A line that is no record, as opposed to a damaged one.
+        // The line is not a record at all, as opposed to a damaged record.
         ReadError::Malformed { location, .. }
             if location.line > 1 && location.column == 1 && location.offset < input.text().len() =>
         {
@@ -150,7 +152,8 @@ fn skeleton(outline: &Outline) -> String {
             "json, re",
             format!(r#"json.loads("[" + re.sub(r"}}\s*\n{{", "}},{{", sys.stdin.read()) + "]"{parse}):"#),
         ),
-        // This is the only text of the file that is executed, and a terminal or a cut could change what its escapes mean.
+        // The path is the only text from the file that becomes Python code. Omit a long or unusual one,
+        // because truncating or displaying it could change what its escapes mean.
         Layout::Array(path)
             if path.len() > 200
                 || !path.chars().all(|c| c.is_ascii_alphanumeric() || "[]\"_-".contains(c)) =>

@@ -16,29 +16,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::from_here;
 
-/// The name of the check that a replay of a failure gets if it passes.
+/// The name of the check that decides whether a bug is fixed, once a replay no longer shows its violation.
 pub const FIXED: &str = "fixed";
 
 /// The name of the check that a run gets if it has listed the points of a sweep.
 pub const SWEEP: &str = "sweep";
 
-/// How far a sweep has come, or one shard's part of it.
+/// The progress of a sweep, or of one shard's part of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Swept {
+pub struct SweepProgress {
     /// The number of points at which the fault has fired.
     pub tried: u64,
     /// The number of points whose message did not come again.
     pub missed: u64,
-    /// The number of points that have not had their turn.
+    /// The number of points that have not been tried yet.
     pub left: u64,
-    /// The run that shows each failure.
+    /// The run that shows each violation.
     pub runs: Vec<(FailureId, PathBuf)>,
 }
 
 /// For example `all 84 points tried`.
-impl fmt::Display for Swept {
+impl fmt::Display for SweepProgress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Swept { tried, missed, left, .. } = *self;
+        let SweepProgress { tried, missed, left, .. } = *self;
         if [tried, missed, left] == [0; 3] {
             return formatter.write_str("no point tried");
         }
@@ -91,21 +91,21 @@ pub struct RunResult {
     /// Whether the options caused `error`, rather than the environment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_usage_error: bool,
-    /// What to wait for, if `error` may pass.
+    /// What to wait for, if `error` may be temporary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
-    /// Whether the run is unknown only because its faults have met no operation.
+    /// Whether the run is unknown only because no fault overlapped an operation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_missed_operations: bool,
-    /// Whether a simulated campaign has spent this run on real nodes.
+    /// Whether this run of a simulated campaign ran on real nodes instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_on_real_nodes: bool,
-    /// Whether it has tried to, and has simulated the run after all.
+    /// Whether the run was meant for real nodes, but could not start there and was simulated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_not_started_on_real_nodes: bool,
     /// What the sweep has tried, if the result stands for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sweep: Option<Swept>,
+    pub sweep: Option<SweepProgress>,
 }
 
 impl RunResult {
@@ -168,7 +168,7 @@ impl RunResult {
         own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
     }
 
-    /// Notes what a violation has kept from being decided. That counts if the violation is a known one.
+    /// Records a check that a violation has left undecided. This matters if the violation has a waiver.
     pub fn add_undecided(&mut self, check: &str, reason: &str) {
         self.undecided.push(Failure { id: FailureId::of_checker(check), message: reason.to_owned() });
     }
@@ -196,14 +196,16 @@ impl fmt::Display for RunResult {
     }
 }
 
-/// Makes the verdict of a run unknown if it has passed, until other runs decide the check [`FIXED`] or [`SWEEP`]. Returns whether it has.
+/// Changes a valid verdict to unknown, until other runs decide the check [`FIXED`] or [`SWEEP`]. Returns
+/// whether it changed the verdict.
 pub fn await_other_runs(
     run: &RunDirectory,
     result: &RunResult,
     check: &str,
     reason: &str,
 ) -> anyhow::Result<bool> {
-    // A fault that meets no operation is common in a shrunk run. The variations decide instead, and each of those must meet one.
+    // In a shrunk run, often no fault overlaps an operation. That is acceptable here, because the other runs
+    // decide, and each of those needs such an overlap.
     if !result.is(Validity::Valid) && !result.has_missed_operations {
         return Ok(false);
     }

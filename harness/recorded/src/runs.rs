@@ -22,8 +22,8 @@ use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 
 use crate::files::{from_here, write_file};
-use crate::problems;
 use crate::result::{RunResult, first_violation};
+use crate::violations;
 
 /// The summary of a run, relative to its directory.
 pub const SUMMARY: &str = "report/summary.json";
@@ -31,9 +31,11 @@ pub const SUMMARY: &str = "report/summary.json";
 pub const LIST: &str = "runs.json";
 /// Runs are at most this deep in a directory: `SHARD/NAME/RUN`.
 const MAX_DEPTH: usize = 3;
-/// Maximum number of bytes that a report reads from the end of a log.
+/// Maximum number of bytes that a report reads from the end of a log. It bounds the memory that a verbose
+/// node costs.
 const LOG_BYTES: u64 = 32 << 20;
-/// A run without a verdict is in progress if it has written to its directory within this time.
+/// A run without a verdict is in progress if it has written to its directory within this time. A longer time
+/// tolerates quiet phases, but lists a killed run as running for longer.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// A finished run, loaded from its directory.
@@ -116,7 +118,7 @@ pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription
         history: from_here(directory.history()),
         started: directory.started(),
         story: read_json(&directory.story()),
-        problems: problems::of_run(config, directory),
+        violations: violations::of_run(config, directory),
         command: repeat_command(config.testbed, &directory.config()),
         configuration: table.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
         versions: vec![
@@ -263,7 +265,7 @@ pub fn read_optional<T: DeserializeOwned>(file: &Path) -> anyhow::Result<Option<
         Ok(Some(serde_json::from_slice(&fs::read(file)?)?))
     };
     read().map_err(|error| {
-        usage(anyhow!("{}: {error}. Restore this file, or remove it to do without", file.display()))
+        usage(anyhow!("{}: {error}. Restore this file, or remove it to continue without it", file.display()))
     })
 }
 

@@ -23,7 +23,7 @@ use crate::workload::Source;
 pub(crate) struct Deployment {
     pub testbed: Testbed,
     pub run_tag: RunTag,
-    /// Names the files beside the description that the nodes lack, if any.
+    /// A warning that lists the files beside the description that were not uploaded, if any.
     pub upload_warning: Option<String>,
     /// Fault-injecting disks, if the run needs them.
     disks: Vec<Disks>,
@@ -96,7 +96,7 @@ impl Deployment {
     pub async fn tear_down(&mut self) -> Vec<String> {
         let mut warnings = Vec::new();
         self.cluster.begin_teardown();
-        // A node may not survive the end of those that started before it.
+        // Stop in reverse order: a node may crash when one that it depends on stops.
         for (node, name) in self.cluster.node_names().into_iter().enumerate().rev() {
             warnings.extend(
                 self.cluster.tear_down(node).await.err().map(|error| format!("stopping {name}: {error}")),
@@ -113,15 +113,15 @@ impl Deployment {
     }
 }
 
-/// Returns `error`, or its cause if a machine has been missing. This blocks until that is known.
+/// If a machine was unreachable during the run, returns an error that names it as the cause. Otherwise
+/// returns `error`. Blocks until the state of every machine is known.
 pub(crate) fn blame_lost_host(testbed: &Testbed, error: anyhow::Error) -> anyhow::Error {
     let Some(machines) = &testbed.machines else { return error };
     machines.settle();
-    let absences = machines.absences()();
-    let reasons =
-        std::collections::BTreeSet::from_iter(absences.iter().map(|absence| absence.reason.as_str()));
-    let message = match absences.iter().max_by_key(|absence| absence.is_final) {
-        Some(absence) if absence.is_final => format!("a machine was lost: {}", absence.reason),
+    let outages = machines.outages()();
+    let reasons = std::collections::BTreeSet::from_iter(outages.iter().map(|outage| outage.reason.as_str()));
+    let message = match outages.iter().max_by_key(|outage| outage.is_final) {
+        Some(outage) if outage.is_final => format!("a machine was lost: {}", outage.reason),
         Some(_) => format!("{error:#}. Before that: {}", Vec::from_iter(reasons).join("; ")),
         None => return error,
     };

@@ -253,7 +253,7 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let printed = String::from_utf8_lossy(&output.stderr);
-    // The first line states the problem; the rest is usage help.
+    // The first line states the error; the rest is usage help.
     let first = printed.lines().find(|line| !line.trim().is_empty()).unwrap_or("no error message");
     Err(failed(first.trim().to_owned()))
 }
@@ -280,7 +280,7 @@ fn missing_on_testbed(testbed: TestbedKind) -> Vec<Family> {
 pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let mut missing = missing_on_testbed(testbed);
     match testbed {
-        // It gets only the faults that the user names.
+        // An attached cluster gets only the faults that the user names.
         TestbedKind::Attached => return Family::ALL.into(),
         TestbedKind::Ssh => missing.push(Family::Membership),
         TestbedKind::Netns | TestbedKind::Sim => {}

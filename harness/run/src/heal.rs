@@ -9,13 +9,15 @@ use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig};
 
 use crate::run_directory::RunDirectory;
 
-/// How long the kernel may take to tear down the namespaces after their init is killed.
+/// How long the kernel may take to tear down the namespaces after their init is killed. Generous, because the
+/// wait ends as soon as they are gone.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Short, because the user is waiting and a check is cheap.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Where the faults of a run were, according to its journal.
 pub enum Leftovers {
-    /// It has injected none.
+    /// The run injected no faults.
     None,
     /// On other machines: see [`labrys_testbed::heal_machines`].
     Remote {

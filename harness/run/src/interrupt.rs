@@ -10,11 +10,12 @@ pub use labrys_common::interrupt::{Interrupted, check, install, install_in_child
 use nix::sys::signal::Signal;
 use rustix::process::{self, Pid, WaitId, WaitIdOptions};
 
+/// Short enough for Ctrl-C to feel immediate.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Waits until this process has received a signal.
 pub async fn wait() -> Interrupted {
-    // Under the supervisor every poll costs real time, while waiting costs none.
+    // In the simulator every poll costs real time, while waiting costs none.
     let interval = if labrys_simulator::control::is_inside() { 10 * POLL_INTERVAL } else { POLL_INTERVAL };
     loop {
         if let Some(interrupted) = received() {

@@ -14,10 +14,12 @@ use crate::faults::FaultDriver;
 use crate::interpreter::Stop;
 use crate::under_test::{Cluster, ClusterSignals};
 
+/// Shorter than the watcher's interval, so that each new status is seen. A poll only reads cached state.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Of a longer gap between two polls, only this much counts as watched. It is long enough for the polls of a slow machine.
-const LONGEST_GAP: Duration = Duration::from_millis(500);
+/// The maximum time between two polls that counts towards a leader's stable period. It covers the polls of a
+/// slow machine, but not a stall of this process.
+const MAX_POLL_GAP: Duration = Duration::from_millis(500);
 
 /// Cuts off one node of a recovered cluster, and leaves the fault in place. Returns the result,
 /// or `None` if the run is stopped first.
@@ -59,7 +61,7 @@ pub(crate) async fn liveness(
     let (mut term, mut watched, mut polled) = (0, Duration::ZERO, begin);
     let leader = wait(cluster, within, |signals| {
         // While this process stalls it sees no elections, so that time does not count.
-        watched += std::mem::replace(&mut polled, Instant::now()).elapsed().min(LONGEST_GAP);
+        watched += std::mem::replace(&mut polled, Instant::now()).elapsed().min(MAX_POLL_GAP);
         if signals.newest_term_led != term {
             (term, watched) = (signals.newest_term_led, Duration::ZERO);
         }

@@ -1,4 +1,5 @@
-//! What a run asks of remote machines. `labrys doctor --hosts` asks the same, and stops after the preflight.
+//! What a run requires of remote machines. `labrys doctor --hosts` checks the same requirements without
+//! starting a run.
 
 use anyhow::Result;
 use labrys_nemesis::{Family, RuleKind, RunTag, Schedule};

@@ -15,8 +15,9 @@ use crate::under_test::Description;
 
 const FILE: &str = crate::output::REACHED;
 
-/// If more states were reached, only the others get a line.
-const MOST_LISTED: usize = 6;
+/// If more states than this were reached, they are only counted, to keep the summary short. States that were
+/// never reached are always listed.
+const MAX_LISTED: usize = 6;
 
 #[derive(Serialize, Deserialize)]
 struct Line {
@@ -79,7 +80,7 @@ pub fn describe(runs: &[TestConfig], description: &Description) -> Vec<String> {
         }
     };
     let reached = states.values().filter(|(total, _)| *total > 0).count();
-    let summary = (reached > MOST_LISTED)
+    let summary = (reached > MAX_LISTED)
         .then(|| format!("reached: {reached} of {} states and assertions", states.len()));
     states.retain(|_, (total, _)| summary.is_none() || *total == 0);
     summary.into_iter().chain(states.into_iter().map(describe_state)).collect()

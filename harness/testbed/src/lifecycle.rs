@@ -101,7 +101,8 @@ pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostE
     Ok(exits_in(&events, &orphans))
 }
 
-/// Returns the exit of a daemon that was started, if it has ended. The deterministic supervisor is init to its programs.
+/// Returns the exit of the daemon that `start` records, if it has ended. In a simulated run, the simulator
+/// reaps orphans in place of init.
 fn exit_seen_by_supervisor(start: &LifecycleEvent) -> Option<LifecycleEvent> {
     let LifecycleEvent::Start { process, .. } = *start else { return None };
     let code = i32::try_from(request(&Request::ExitOf(process.pid)).ok()?).ok()?;

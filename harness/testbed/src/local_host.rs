@@ -66,7 +66,7 @@ pub struct LocalHost {
     process: Option<RunningProcess>,
     /// Whether its commands have CPU priority over the nodes.
     has_cpu_priority: bool,
-    /// Whether it is a machine of the deterministic supervisor.
+    /// Whether it is a machine of the simulator.
     is_supervised: bool,
 }
 
@@ -100,7 +100,7 @@ impl LocalHost {
         Ok(host)
     }
 
-    /// Creates a host for the supervisor's machine at `address`. This process must run under the supervisor.
+    /// Creates a host for the simulator's machine at `address`. This process must run in the simulator.
     pub fn supervised(name: &str, address: IpAddr, directory: &Path) -> Result<LocalHost, HostError> {
         Ok(LocalHost { is_supervised: true, ..LocalHost::of_this_machine(name, address, directory)? })
     }
@@ -299,8 +299,8 @@ impl LocalHost {
         });
     }
 
-    /// Returns the detached processes of a daemon that has exited. Another process may have started the next daemon by now, which is
-    /// detached too if that process has ended.
+    /// Returns the processes that an exited daemon left behind. Excludes the next daemon, which may already
+    /// be running, and also looks detached if its parent has exited.
     fn left_behind_by(&self, exited: ProcessIdentity) -> Vec<ProcessIdentity> {
         let mut detached = self.detached_processes();
         if !detached.is_empty()
@@ -498,7 +498,7 @@ impl Host for LocalHost {
     }
 
     fn has_unknown_listener(&self, port: u16) -> Result<bool, HostError> {
-        // No service such as dockerd can run a server inside the supervisor.
+        // No service such as dockerd can run a server inside the simulator.
         if self.is_supervised {
             return Ok(false);
         }

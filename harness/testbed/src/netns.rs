@@ -27,7 +27,7 @@ use crate::namespaces::{TestNamespaces, namespace_inode};
 use crate::process::eventually;
 
 /// A node's number is the last byte of its address, and the harness uses .253 and .254.
-pub const MAXIMUM_NODES: usize = 250;
+pub const MAX_NODES: usize = 250;
 
 /// The source address of clients. The harness's other connections also use it by default.
 pub const HARNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
@@ -56,7 +56,7 @@ pub struct NetnsTestbedConfig {
     pub identity: TestbedIdentity,
     /// The nodes, `n1` first.
     pub nodes: Vec<TestbedNode>,
-    /// Whether the nodes are machines of the deterministic supervisor. They then have the same addresses, but no namespaces.
+    /// Whether the nodes are machines of the simulator. They then have the same addresses, but no namespaces.
     #[serde(default)]
     pub is_supervised: bool,
 }
@@ -94,7 +94,8 @@ impl NetnsTestbed {
         Ok(testbed)
     }
 
-    /// Like [`NetnsTestbed::build`], with the supervisor's machines in place of namespaces. Fails outside the supervisor.
+    /// Like [`NetnsTestbed::build`], with the simulator's machines in place of namespaces. Fails outside the
+    /// simulator.
     pub fn supervised(names: &[String], nodes_directory: &Path) -> Result<NetnsTestbed> {
         request(&Request::Join(HARNESS_ADDRESS)).context("this process does not run under the supervisor")?;
         let nodes = nodes_of(names, nodes_directory)?;
@@ -160,7 +161,7 @@ fn local_host(config: &NetnsTestbedConfig, node: &TestbedNode, namespace: &Path)
 
 pub(crate) fn nodes_of(names: &[String], nodes_directory: &Path) -> Result<Vec<TestbedNode>> {
     let count = names.len();
-    ensure!((1..=MAXIMUM_NODES).contains(&count), "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}");
+    ensure!((1..=MAX_NODES).contains(&count), "a testbed has 1 to {MAX_NODES} nodes, not {count}");
     let node = |(name, number): (&String, u8)| TestbedNode {
         name: name.clone(),
         address: IpAddr::from([10, 0, 0, number]),
@@ -171,6 +172,7 @@ pub(crate) fn nodes_of(names: &[String], nodes_directory: &Path) -> Result<Vec<T
 
 /// Retries until `node` responds: new links take a moment to come up.
 fn reach(from: &str, node: &TestbedNode) -> Result<()> {
+    /// Shorter than the second after which TCP would resend a lost SYN.
     const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
     let target = SocketAddr::from((node.address, DISCARD_PORT));
     let mut detail = String::new();

@@ -16,6 +16,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time for the process to appear after the restart command has exited.
 const FIND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between lookups of the process, each of which starts a shell.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns whether a PID file has outlived a reboot, and now names a process of another program.
@@ -30,7 +31,7 @@ fn is_stale(host: &LocalHost, pid: i32) -> bool {
     match std::fs::read_to_string(&file).unwrap_or_default().split_once(' ') {
         Some((first_boot_id, first_program)) => first_boot_id != boot_id && first_program != program,
         None => {
-            // The agent reports a directory that cannot be written.
+            // Ignore errors: the agent reports an unwritable directory separately.
             let _ = std::fs::write(file, format!("{boot_id} {program}"));
             false
         }

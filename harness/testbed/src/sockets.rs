@@ -1,4 +1,5 @@
-//! Finds out from `/proc` which processes of this machine serve a port, also in containers behind NAT, and what else they listen on.
+//! Uses `/proc` to find the processes that serve a port, even in containers behind NAT, and their other
+//! listening ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -87,18 +88,18 @@ fn addresses(pid: i32) -> BTreeSet<IpAddr> {
     addresses
 }
 
-/// A rule of NAT that publishes a container.
+/// A NAT rule that publishes a container's port.
 #[derive(Debug, PartialEq, Eq)]
 struct Publication {
     /// `None` for several ports.
     outer_port: Option<u16>,
     container: IpAddr,
-    /// `None` if it is the same.
+    /// `None` if it equals the outer port.
     inner_port: Option<u16>,
 }
 
 impl Publication {
-    /// A program that is missing has made no rules.
+    /// Lists the host's rules. A firewall tool that is not installed is assumed to have none.
     fn all(host: &dyn Host) -> Vec<Publication> {
         let listed =
             host.run("sh", &["-c", "iptables-save -t nat; ip6tables-save -t nat; nft list ruleset; true"]);

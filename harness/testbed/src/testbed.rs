@@ -30,7 +30,8 @@ impl Testbed {
         Ok(Testbed::local(&NetnsTestbed::build(namespaces.context(NOT_INSIDE)?, names, directory)?))
     }
 
-    /// Creates a machine of the deterministic supervisor for each name, with the nodes' directories under `directory`. Fails outside it.
+    /// Creates a machine of the simulator for each name, with the nodes' directories under `directory`. Fails
+    /// outside it.
     pub fn supervised(names: &[String], directory: &Path) -> Result<Testbed> {
         Ok(Testbed::local(&NetnsTestbed::supervised(names, directory)?))
     }
@@ -70,7 +71,7 @@ impl Testbed {
     ///
     /// Returns warnings, which do not affect the verdict.
     pub fn tear_down(&self, was_valid: bool) -> Vec<String> {
-        // Local data is already in place, and is only useful for debugging a failure.
+        // Local data is already in place, and is only useful for debugging a run that is not valid.
         if self.netns.is_some() && was_valid {
             for (_, node) in &self.hosts {
                 remove_data(node);

@@ -9,7 +9,7 @@ use super::FormatSpec;
 use crate::diagnostic::{Diagnostic, visible};
 use crate::event::MISSING;
 use crate::read::Reader;
-use crate::{Event, EventKind, Process, Step, Value};
+use crate::{Event, EventKind, MicroOp, Process, Value};
 
 pub(super) static AWDIT: FormatSpec = FormatSpec {
     name: "awdit",
@@ -128,7 +128,7 @@ fn push_all(reader: &mut Reader<'_>, transactions: &[Transaction]) {
         accesses.filter(|(f, _, value)| *f == "w" && *value == 0).map(|(_, key, _)| *key).collect();
     let step = |&(f, key, value): &Access| {
         let value = if value == 0 && !zeroed.contains(&key) { Value::Nil } else { Value::Int(value) };
-        Step { f, key: &Value::Int(key), value: &value }.to_value()
+        MicroOp { f, key: &Value::Int(key), value: &value }.to_value()
     };
     let txn = crate::Text::from("txn");
     for Transaction { offset, session, kind, accesses } in transactions {

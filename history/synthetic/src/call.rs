@@ -11,7 +11,7 @@ pub(crate) const STEPS: usize = 4;
 
 /// A micro-operation of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Step {
+pub(crate) struct PlannedMicroOp {
     /// The function name in the history.
     pub f: &'static str,
     pub key: usize,
@@ -19,7 +19,7 @@ pub(crate) struct Step {
     pub written: Option<i64>,
 }
 
-impl Step {
+impl PlannedMicroOp {
     /// Encodes the micro-operation with the value that it wrote or read.
     pub fn with(self, value: Value) -> Value {
         Value::vector([Value::keyword(self.f), Value::Int(self.key as i64), value])
@@ -46,7 +46,7 @@ pub(crate) enum Function {
     Add(i64),
     Remove(i64),
     Contains(i64),
-    Transaction([Step; STEPS]),
+    Transaction([PlannedMicroOp; STEPS]),
 }
 
 impl Function {

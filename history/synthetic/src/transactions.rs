@@ -20,7 +20,7 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Call, Function, PlannedOutcome, Response, STEPS, SimulatedObject, Step};
+use crate::call::{Call, Function, PlannedMicroOp, PlannedOutcome, Response, STEPS, SimulatedObject};
 use crate::recipe::{Object, Recipe};
 
 /// The key on which the violation occurs.
@@ -67,16 +67,20 @@ impl Transactions {
         has_begun && self.open.is_none() && self.completed < VIOLATION.len()
     }
 
-    fn step(&mut self, key: usize, is_write: bool) -> Step {
+    fn step(&mut self, key: usize, is_write: bool) -> PlannedMicroOp {
         if !is_write {
-            return Step { f: "r", key, written: None };
+            return PlannedMicroOp { f: "r", key, written: None };
         }
         self.last_unique_value += 1;
-        Step { f: if self.has_lists { "append" } else { "w" }, key, written: Some(self.last_unique_value) }
+        PlannedMicroOp {
+            f: if self.has_lists { "append" } else { "w" },
+            key,
+            written: Some(self.last_unique_value),
+        }
     }
 
     /// Returns a read or write of a random active key.
-    fn random_step(&mut self, rng: &mut Rng) -> Step {
+    fn random_step(&mut self, rng: &mut Rng) -> PlannedMicroOp {
         let is_write = rng.random_bool(0.5);
         let slot = rng.random_range(0..self.active_keys.len());
         let (key, writes) = &mut self.active_keys[slot];
@@ -111,7 +115,7 @@ impl SimulatedObject for Transactions {
                 number,
             };
         }
-        let steps: [Step; STEPS] = array::from_fn(|_| self.random_step(rng));
+        let steps: [PlannedMicroOp; STEPS] = array::from_fn(|_| self.random_step(rng));
         let only_reads = steps.iter().all(|step| step.written.is_none());
         let outcome = PlannedOutcome::random(only_reads, self.crashed_per_mille, rng);
         Call { function: Function::Transaction(steps), key: 0, outcome, number }

@@ -124,7 +124,7 @@ pub fn event() -> impl Strategy<Value = Event> {
 }
 
 /// One step of a generated history: the process, the time delta, the index gap, the outcome and the payload.
-type Step = (u8, u32, u8, EventKind, Event);
+type GeneratedEvent = (u8, u32, u8, EventKind, Event);
 
 /// Generates valid histories of up to `max_events` events. After an operation completes with `info`, its client continues under a new
 /// process number.
@@ -140,7 +140,7 @@ pub fn history(max_events: usize) -> impl Strategy<Value = History> {
         .prop_map(|steps| History::new(events(steps)).expect("the generated events are a valid history"))
 }
 
-fn events(steps: Vec<Step>) -> Vec<Event> {
+fn events(steps: Vec<GeneratedEvent>) -> Vec<Event> {
     let mut numbers = [0_u64, 1, 2, 3, 4];
     let mut open: [Option<Event>; 5] = Default::default();
     let (mut index, mut time_ns) = (0, 0);

@@ -18,7 +18,7 @@ use crate::types::PowerLoss;
 type FilePath = (usize, u8);
 
 #[derive(Clone, Debug)]
-enum Step {
+enum FileOperation {
     Create(FilePath),
     Write(FilePath, u16, u16),
     Resize(FilePath, u16),
@@ -157,9 +157,9 @@ impl Fixture {
         ino.zip(file)
     }
 
-    fn take(&mut self, step: &Step) {
+    fn take(&mut self, step: &FileOperation) {
         match step {
-            Step::Create(file_path) => {
+            FileOperation::Create(file_path) => {
                 let directory = self.directories[file_path.0];
                 if self.find(*file_path).is_none() {
                     create_file(&mut self.volume, directory, &name(*file_path));
@@ -167,7 +167,7 @@ impl Fixture {
                     self.oracle.files.push(Content::default());
                 }
             }
-            Step::Write(file_path, offset, length) => {
+            FileOperation::Write(file_path, offset, length) => {
                 let Some((ino, file)) = self.find(*file_path) else { return };
                 self.written = self.written % 250 + 1;
                 let data = vec![self.written; usize::from(*length)];
@@ -175,24 +175,24 @@ impl Fixture {
                 unsynced.write(handle, u64::from(*offset), &data).unwrap();
                 self.oracle.files[file].write(usize::from(*offset), &data);
             }
-            Step::Resize(file_path, length) => {
+            FileOperation::Resize(file_path, length) => {
                 let Some((ino, file)) = self.find(*file_path) else { return };
                 let (handle, unsynced) = self.volume.file(ino).unwrap();
                 unsynced.resize(handle, u64::from(*length)).unwrap();
                 self.oracle.files[file].resize(usize::from(*length));
             }
-            Step::Sync(file_path) => {
+            FileOperation::Sync(file_path) => {
                 let Some((ino, file)) = self.find(*file_path) else { return };
                 let (_, unsynced) = self.volume.file(ino).unwrap();
                 unsynced.sync(unsynced.mark(), WHOLE_FILE);
                 self.oracle.files[file].sync();
             }
-            Step::FailSync(file_path) => {
+            FileOperation::FailSync(file_path) => {
                 let Some((ino, file)) = self.find(*file_path) else { return };
                 self.volume.file(ino).unwrap().1.fail_sync(WHOLE_FILE);
                 self.oracle.files[file].dirty_pages.clear();
             }
-            Step::Rename(from, to) => {
+            FileOperation::Rename(from, to) => {
                 if from == to {
                     return;
                 }
@@ -204,13 +204,13 @@ impl Fixture {
                     .unwrap();
                 self.oracle.changes.push((vec![(*from, None), (*to, Some(file))], false));
             }
-            Step::Remove(file_path) => {
+            FileOperation::Remove(file_path) => {
                 if self.find(*file_path).is_some() {
                     self.volume.remove(self.directories[file_path.0], OsStr::new(&name(*file_path))).unwrap();
                     self.oracle.changes.push((vec![(*file_path, None)], false));
                 }
             }
-            Step::SyncDirectory(directory) => {
+            FileOperation::SyncDirectory(directory) => {
                 self.volume.end_sync(&self.volume.begin_sync(Scope::Directory(self.directories[*directory])));
                 self.oracle.sync_directory(*directory);
             }
@@ -247,16 +247,16 @@ fn any_file_path() -> impl Strategy<Value = FilePath> {
     (0..2_usize, 0..3_u8)
 }
 
-fn any_step() -> impl Strategy<Value = Step> {
+fn any_step() -> impl Strategy<Value = FileOperation> {
     prop_oneof![
-        3 => any_file_path().prop_map(Step::Create),
-        6 => (any_file_path(), 0..1500_u16, 1..1500_u16).prop_map(|(file_path, at, length)| Step::Write(file_path, at, length)),
-        1 => (any_file_path(), 0..2500_u16).prop_map(|(file_path, length)| Step::Resize(file_path, length)),
-        3 => any_file_path().prop_map(Step::Sync),
-        1 => any_file_path().prop_map(Step::FailSync),
-        2 => (any_file_path(), any_file_path()).prop_map(|(from, to)| Step::Rename(from, to)),
-        1 => any_file_path().prop_map(Step::Remove),
-        2 => (0..2_usize).prop_map(Step::SyncDirectory),
+        3 => any_file_path().prop_map(FileOperation::Create),
+        6 => (any_file_path(), 0..1500_u16, 1..1500_u16).prop_map(|(file_path, at, length)| FileOperation::Write(file_path, at, length)),
+        1 => (any_file_path(), 0..2500_u16).prop_map(|(file_path, length)| FileOperation::Resize(file_path, length)),
+        3 => any_file_path().prop_map(FileOperation::Sync),
+        1 => any_file_path().prop_map(FileOperation::FailSync),
+        2 => (any_file_path(), any_file_path()).prop_map(|(from, to)| FileOperation::Rename(from, to)),
+        1 => any_file_path().prop_map(FileOperation::Remove),
+        2 => (0..2_usize).prop_map(FileOperation::SyncDirectory),
     ]
 }
 
@@ -315,9 +315,9 @@ proptest! {
 fn a_torn_write_ends_at_a_sector_and_a_reordered_one_has_holes() {
     let left = |loss, seed| {
         let mut fixture = Fixture::new();
-        fixture.take(&Step::Create((0, 0)));
-        fixture.take(&Step::SyncDirectory(0));
-        fixture.take(&Step::Write((0, 0), 0, 8192));
+        fixture.take(&FileOperation::Create((0, 0)));
+        fixture.take(&FileOperation::SyncDirectory(0));
+        fixture.take(&FileOperation::Write((0, 0), 0, 8192));
         fixture.volume.lose_power(loss, &mut Seed(seed).rng()).unwrap();
         fixture.found().remove(&(0, 0)).unwrap()
     };
@@ -332,7 +332,9 @@ fn a_torn_write_ends_at_a_sector_and_a_reordered_one_has_holes() {
 /// Returns a fixture with the empty, durable files `(0, 0)` and `(0, 1)`.
 fn with_two_files() -> Fixture {
     let mut fixture = Fixture::new();
-    for step in [Step::Create((0, 0)), Step::Create((0, 1)), Step::SyncDirectory(0)] {
+    for step in
+        [FileOperation::Create((0, 0)), FileOperation::Create((0, 1)), FileOperation::SyncDirectory(0)]
+    {
         fixture.take(&step);
     }
     fixture
@@ -342,8 +344,8 @@ fn with_two_files() -> Fixture {
 fn two_appends_to_one_sector_survive_only_in_order() {
     let left = |seed| {
         let mut fixture = with_two_files();
-        fixture.take(&Step::Write((0, 0), 0, 1));
-        fixture.take(&Step::Write((0, 0), 1, 1));
+        fixture.take(&FileOperation::Write((0, 0), 0, 1));
+        fixture.take(&FileOperation::Write((0, 0), 1, 1));
         fixture.volume.lose_power(PowerLoss::Reordered, &mut Seed(seed).rng()).unwrap();
         fixture.found().remove(&(0, 0)).unwrap()
     };
@@ -356,11 +358,11 @@ fn a_file_and_its_name_are_written_back_once_they_have_expired() {
     let just_before = DIRTY_EXPIRY - Duration::from_millis(1);
     for (age, expected) in [(just_before, None), (DIRTY_EXPIRY, Some(vec![1, 3]))] {
         let mut fixture = with_two_files();
-        fixture.take(&Step::Create((0, 2)));
-        fixture.take(&Step::Write((0, 2), 0, 1));
+        fixture.take(&FileOperation::Create((0, 2)));
+        fixture.take(&FileOperation::Write((0, 2), 0, 1));
         fixture.volume.write_back(Duration::ZERO).unwrap();
-        fixture.take(&Step::Write((0, 0), 0, 1));
-        fixture.take(&Step::Write((0, 2), 1, 1));
+        fixture.take(&FileOperation::Write((0, 0), 0, 1));
+        fixture.take(&FileOperation::Write((0, 2), 1, 1));
         fixture.volume.write_back(DIRTY_EXPIRY / 2).unwrap();
         fixture.volume.write_back(age).unwrap();
         fixture.volume.lose_power(PowerLoss::Everything, &mut Seed(1).rng()).unwrap();
@@ -378,10 +380,10 @@ fn a_removed_file_is_deleted_only_when_it_cannot_come_back() {
     };
     let (open, _) = fixture.find((0, 1)).unwrap();
     fixture.volume.tree.hold(open).unwrap();
-    fixture.take(&Step::Remove((0, 0)));
-    fixture.take(&Step::Remove((0, 1)));
+    fixture.take(&FileOperation::Remove((0, 0)));
+    fixture.take(&FileOperation::Remove((0, 1)));
     assert_eq!(stored(&mut fixture), 2);
-    fixture.take(&Step::SyncDirectory(0));
+    fixture.take(&FileOperation::SyncDirectory(0));
     assert_eq!(stored(&mut fixture), 1);
     fixture.volume.tree.release(open, 1);
     assert_eq!(stored(&mut fixture), 0);

@@ -13,6 +13,19 @@ pub fn daemon_hit_at_message(fault_id: u64) -> Option<i32> {
     request(&Request::Fired(fault_id.to_string())).ok()?.try_into().ok()
 }
 
+/// Says why a fault did not fire, as the rest of a sentence that begins with the name of `node`.
+fn describe_miss(node: &str, action: MessageAction, point: &MessagePoint) -> String {
+    let own = point.message.strip_prefix(&format!("{node} to ")).and_then(|rest| rest.split_once(": "));
+    let message = match own {
+        Some((receiver, kind)) => format!("`{kind}` to {receiver}"),
+        None => format!("`{}`", point.message),
+    };
+    match point.skipped {
+        0 => format!("never sent {message}, so the {action} did not fire"),
+        skipped => format!("sent {message} fewer than {} times, so the {action} did not fire", skipped + 1),
+    }
+}
+
 impl Injector for Message {
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::Message { action, point: Some(point), .. } = &node.fault.resolved else { return Ok(()) };
@@ -40,7 +53,7 @@ impl Injector for Message {
         let Some(pid) = daemon_hit_at_message(node.fault_id()) else {
             if let Some(point) = point {
                 node.record_once(Effect::Other {
-                    description: format!("never reached `{point}`"),
+                    description: describe_miss(node.name, *action, point),
                     is_effect: false,
                 });
             }

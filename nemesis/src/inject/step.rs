@@ -9,7 +9,7 @@ use super::{
     application, clock, disk, failpoint, io_point, kill, links, membership, message, network, pause,
     power_cut, reboot, resource, restart, traffic,
 };
-use crate::types::{ActiveFault, Fault, NodeFailure, Nodes, ResourceFault, RestartData, Step};
+use crate::types::{ActiveFault, Fault, InjectionPhase, NodeFailure, Nodes, ResourceFault, RestartData};
 
 fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
     match &node.fault.resolved {
@@ -62,18 +62,21 @@ pub(super) fn check_preconditions(run: &RunState, fault: &ActiveFault) -> Vec<No
     }
     named.retain(|name| !run.hosts.contains_key(*name));
     if !named.is_empty() {
-        return named.into_iter().map(|name| failure(name, Step::Apply, &NO_SUCH_NODE.into())).collect();
+        return named
+            .into_iter()
+            .map(|name| failure(name, InjectionPhase::Apply, &NO_SUCH_NODE.into()))
+            .collect();
     }
     let check = |name: &str| {
         let node = Node::new(run, fault, name)?;
         injector_of(&node).check(&node)
     };
-    let failure_on = |name: &str| Some(failure(name, Step::Apply, &check(name).err()?));
+    let failure_on = |name: &str| Some(failure(name, InjectionPhase::Apply, &check(name).err()?));
     nodes_of(run, &fault.resolved).into_iter().filter_map(failure_on).collect()
 }
 
 /// Runs a step on the affected nodes, one thread each.
-pub(super) fn take(run: &RunState, fault: &ActiveFault, step: Step) -> StepReport {
+pub(super) fn take(run: &RunState, fault: &ActiveFault, step: InjectionPhase) -> StepReport {
     let only = run.only.as_deref();
     let nodes =
         nodes_of(run, &fault.resolved).into_iter().filter(|node| only.is_none_or(|only| only == *node));
@@ -94,7 +97,7 @@ pub(super) fn take(run: &RunState, fault: &ActiveFault, step: Step) -> StepRepor
     report
 }
 
-fn run_on_node(run: &RunState, fault: &ActiveFault, name: &str, step: Step) -> StepReport {
+fn run_on_node(run: &RunState, fault: &ActiveFault, name: &str, step: InjectionPhase) -> StepReport {
     let node = match Node::new(run, fault, name) {
         Ok(node) => node,
         Err(error) => {
@@ -103,17 +106,17 @@ fn run_on_node(run: &RunState, fault: &ActiveFault, name: &str, step: Step) -> S
     };
     let injector = injector_of(&node);
     let result = match step {
-        Step::Prepare => injector.prepare(&node),
-        Step::Apply => injector.apply(&node),
-        Step::Verify => injector.verify(&node),
-        Step::Undo => injector.undo(&node),
-        Step::VerifyUndone => injector.verify_undone(&node),
+        InjectionPhase::Prepare => injector.prepare(&node),
+        InjectionPhase::Apply => injector.apply(&node),
+        InjectionPhase::Verify => injector.verify(&node),
+        InjectionPhase::Undo => injector.undo(&node),
+        InjectionPhase::VerifyUndone => injector.verify_undone(&node),
     };
     let mut report = node.into_report();
     report.failures.extend(result.err().map(|error| failure(name, step, &error)));
     report
 }
 
-fn failure(node: &str, step: Step, error: &StepError) -> NodeFailure {
+fn failure(node: &str, step: InjectionPhase, error: &StepError) -> NodeFailure {
     NodeFailure { node: node.to_owned(), step, detail: error.to_string() }
 }

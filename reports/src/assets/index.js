@@ -31,7 +31,7 @@
     element("option", { value: "" }, "all verdicts"),
     ...options,
   );
-  const ungroup = element("button", { type: "button", onclick: () => change({ group: "" }) }, "One problem ✕");
+  const ungroup = element("button", { type: "button", onclick: () => change({ group: "" }) }, "One violation ✕");
   const summary = element("span", { id: "matches", class: "soft", "aria-live": "polite" });
   const headings = COLUMNS.map((name) =>
     element("th", { scope: "col" }, element("button", { type: "button", onclick: () => sortBy(name) }, name)),

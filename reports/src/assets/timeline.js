@@ -116,7 +116,7 @@
         "aria-label": "Violation",
         onchange: () => this.showViolation(violations[Number(this.violationSelect.value)]),
       });
-      this.violationSelect.append(element("option", { value: "-1", disabled: true }, `${violations.length} findings`));
+      this.violationSelect.append(element("option", { value: "-1", disabled: true }, `${violations.length} violations`));
       for (const [number, { violates, title }] of violations.entries()) {
         this.violationSelect.append(element("option", { value: String(number) }, `${violates ? "✗ " : ""}${shortened(title, 40)}`));
       }
@@ -282,7 +282,7 @@
       const { axis, violation } = this.view;
       if (!axis.stretched) return this.showWindow(violation.window);
       const at = Axes.violationAt(this.data, this.view);
-      // What follows the violation gives way to the start of the counterexample.
+      // If both do not fit, show the start of the counterexample rather than what follows the violation.
       const first = Math.min(...violation.proof.map(([i]) => axis.start[i]));
       const wanted = Math.min(Math.max(at + this.room() / 6, this.room()), first - 12 + this.room(), axis.length - Axes.MARGIN);
       this.showUpTo(Math.max(wanted, at + 24));
@@ -318,7 +318,7 @@
       this.view.filter.hiddenFunctions.clear();
       this.view.filter.hiddenOutcomes.clear();
       this.setViolation(violation);
-      // A finding without operations, such as a crash, is about times.
+      // A violation without operations, such as a crash, is about times.
       this.refilter(violation.proof.length > 0);
       this.moveToViolation();
       if (violation.operation >= 0) this.reveal(violation.operation);

@@ -10,7 +10,8 @@ use super::{Case, Suite, definition};
 use crate::describe::{clean, plural};
 use crate::summary;
 
-/// Maximum number of suites in each of two lists: the suites that passed, and those that are not valid or have known failures.
+/// Maximum number of suites in each of two lists: the suites that passed, and those that are not valid or
+/// have known violations.
 const SUITES_SHOWN: usize = 10;
 /// Maximum number of cases explained per suite.
 const CASES_SHOWN: usize = 5;
@@ -22,13 +23,13 @@ const CASES_SHOWN: usize = 5;
 pub fn markdown(suites: &[Suite]) -> String {
     let is_valid = |suite: &Suite| suite.validity() == Some(Validity::Valid);
     let (valid, mut others): (Vec<&Suite>, Vec<&Suite>) =
-        suites.iter().partition(|suite| is_valid(suite) && !suite.has_known_failures());
+        suites.iter().partition(|suite| is_valid(suite) && !suite.has_known_violations());
     others.sort_by_key(|suite| is_valid(suite));
     let mut text = String::new();
     for suite in others.iter().take(SUITES_SHOWN) {
         section(&mut text, suite);
     }
-    for (what, are_valid) in [("not valid", false), ("with known failures", true)] {
+    for (what, are_valid) in [("not valid", false), ("with known violations", true)] {
         let hidden = others.iter().skip(SUITES_SHOWN).filter(|suite| is_valid(suite) == are_valid).count();
         if hidden > 0 {
             let _ = writeln!(text, "… and {hidden} more {what}.\n");

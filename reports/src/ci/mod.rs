@@ -68,8 +68,8 @@ pub struct Case {
     pub reason: String,
     /// The evidence, as lines of plain text; may be empty.
     pub evidence: String,
-    /// Whether this is a failure that the campaign already knows about. Its `validity` is valid, so that it does not fail the job, but it
-    /// is not displayed as a success.
+    /// Whether this is a violation that the campaign already knows about. Its `validity` is valid, so that it
+    /// does not fail the job, but it is not displayed as a success.
     pub is_known_failure: bool,
 }
 
@@ -116,7 +116,7 @@ impl Suite {
         all?.into_iter().max()
     }
 
-    fn has_known_failures(&self) -> bool {
+    fn has_known_violations(&self) -> bool {
         self.cases.iter().any(|case| case.is_known_failure)
     }
 
@@ -131,7 +131,7 @@ impl Suite {
     /// Returns the verdict and the suite's name: `✗ INVALID: history.csv`.
     fn heading(&self) -> String {
         let word = match self.validity() {
-            Some(Validity::Valid) if self.has_known_failures() => "✓ NO NEW FAILURE",
+            Some(Validity::Valid) if self.has_known_violations() => "✓ NO NEW VIOLATION",
             validity => validity.map_or("✗ NO VERDICT", summary::word),
         };
         format!("{word}: {}", self.name)

@@ -82,7 +82,7 @@ pub struct Window {
     pub from_ns: u64,
     /// End time in nanoseconds, inclusive.
     pub to_ns: u64,
-    /// Maximum number of messages. The last ones are kept, because the failure is at the end.
+    /// Maximum number of messages. The last ones are kept, because the violation is at the end.
     pub messages: usize,
 }
 

@@ -2,7 +2,7 @@
 //! longest linearization and the model's reason for rejecting each pending operation.
 
 use labrys_checker::verdict::{
-    Candidate, CheckVerdict, Evidence, IsolationAnomaly, NonLinearizable, Step, Validity,
+    Candidate, CheckVerdict, Evidence, IsolationAnomaly, LinearizedOperation, NonLinearizable, Validity,
 };
 use labrys_history::Completion;
 use maud::{Markup, html};
@@ -30,7 +30,7 @@ const NOT_TO_SCALE: &str = "Time runs to the right and is not to scale.";
 const STEPS_SHOWN: usize = 10;
 /// Number of earlier linearization steps that all violations share. Each takes about 300 bytes.
 const EARLIER_STEPS: usize = 500;
-/// Size budget of the articles about keys, and of those about other findings.
+/// Size budget of the articles about keys, and of those about other violations.
 const ARTICLES_BYTES: usize = 600_000;
 /// Maximum number of operations in flight, or of transactions of an anomaly, that are listed.
 const STEPS_LIMIT: usize = 2_000;
@@ -63,7 +63,7 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
             @if facts.leading_statement().is_some() { (statements(facts, logs)) }
             @for article in &articles { (article) }
             @if !rest.is_empty() {
-                p { (plural(rest.len() as u64, "more key")) @if rest.len() == 1 { " is" } @else { " are" } " not linearizable: "
+                p { "Also not linearizable (" (plural(rest.len() as u64, "more key")) "): "
                     @for violation in rest.iter().take(1_000) {
                         @if let Some(key) = &violation.key { a href=(key_fragment(key)) { (shortened(key, 40)) } " " }
                     }
@@ -186,7 +186,7 @@ fn linearization(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     }
 }
 
-fn step_row(facts: &Facts<'_>, number: u64, step: &Step) -> Markup {
+fn step_row(facts: &Facts<'_>, number: u64, step: &LinearizedOperation) -> Markup {
     html! { tr data-operation=(step.operation) {
         td.number { (count(number)) }
         td { (operation_link(step.operation)) }

@@ -22,7 +22,7 @@ pub(super) fn header(facts: &Facts<'_>) -> Markup {
         header.(validity_class(validity)) {
             h1 { span.verdict role="status" { (summary::word(validity)) } " " (facts.headline()) }
             p.reason { (facts.reason()) }
-            @for note in crate::problem::notes(&facts.inputs.run.problems) { p { (note) } }
+            @for note in crate::violation_summary::notes(&facts.inputs.run.violations) { p { (note) } }
             dl.pairs {
                 (properties(facts))
                 @for (what, address) in &run.files { div { dt { (display_name(what)) } dd { (file_link(address)) } } }

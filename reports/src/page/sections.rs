@@ -24,7 +24,8 @@ const ROWS_SHOWN: usize = 30;
 const KEYS_SHOWN: usize = 200;
 /// Maximum number of links to valid keys, and to other keys.
 const KEYS_LIMIT: usize = 1_000;
-/// Only this many faults, the closest to the findings, get a graph of the network partition that they caused.
+/// Only this many faults, the closest to the violations, get a graph of the network partition that they
+/// caused.
 const GRAPHS_LIMIT: usize = 150;
 /// Maximum number of observations listed, and of terms.
 const OBSERVATIONS_LIMIT: usize = 500;
@@ -167,13 +168,13 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
     }
 }
 
-/// Says that the page holds only `kept` of `all` things, if that is so.
+/// Renders a note that the page includes only `kept` of `all` items, if any were left out.
 fn left_out(facts: &Facts<'_>, kept: usize, all: usize, things: &str) -> Markup {
     html! {
         @if kept < all {
             p.left-out {
                 "This page holds " (count(kept as u64)) " of the " (count(all as u64)) " " (things) ": those closest to "
-                @if excerpt::proofs(facts).next().is_some() { "the findings" } @else { "the start and the end of the run" }
+                @if excerpt::proofs(facts).next().is_some() { "the violations" } @else { "the start and the end of the run" }
                 ". The others are only in the history file."
             }
         }

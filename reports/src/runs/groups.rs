@@ -1,15 +1,15 @@
-//! Groups runs by their problems. A run is in one group for each of its problems, so that a frequent one hides no other.
+//! Groups runs by their violations. A run is in one group for each of its violations, so that a frequent one hides no other.
 
 use std::collections::BTreeMap;
 
 use super::RunSummary;
-use crate::Problem;
+use crate::ViolationSummary;
 
-/// The runs of one system, with the same enabled defects, that have the same problem.
+/// The runs of one system, with the same enabled defects, that have the same violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group<'a> {
-    /// The problem, as the smallest run has it.
-    pub problem: &'a Problem,
+    /// The violation, as the smallest run has it.
+    pub violation: &'a ViolationSummary,
     /// The run with the fewest faults.
     pub smallest: &'a RunSummary,
     /// Indices of the group's runs in the slice that was grouped.
@@ -30,14 +30,14 @@ pub fn groups(runs: &[RunSummary]) -> Vec<Group<'_>> {
     let mut groups = BTreeMap::new();
     for (position, run) in by_size {
         let subject = (&run.system, &run.defects);
-        for problem in &run.problems {
-            let group = groups.entry((subject, problem.identity()));
-            let empty = Group { problem, smallest: run, members: Vec::new(), out_of: totals[&subject] };
+        for violation in &run.violations {
+            let group = groups.entry((subject, violation.identity()));
+            let empty = Group { violation, smallest: run, members: Vec::new(), out_of: totals[&subject] };
             group.or_insert(empty).members.push(position);
         }
     }
     let mut groups = Vec::from_iter(groups.into_values());
-    groups.sort_by_key(|group| (group.problem.is_undecided, std::cmp::Reverse(group.members.len())));
+    groups.sort_by_key(|group| (group.violation.is_undecided, std::cmp::Reverse(group.members.len())));
     groups
 }
 
@@ -46,12 +46,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_problem_that_only_comes_with_a_more_frequent_one_has_its_own_group() {
+    fn a_violation_that_only_comes_with_a_more_frequent_one_has_its_own_group() {
         let run = |(system, names, faults): (&str, &str, usize)| RunSummary {
             system: system.to_owned(),
-            problems: names
+            violations: names
                 .split_whitespace()
-                .map(|name| Problem { name: name.to_owned(), ..Problem::default() })
+                .map(|name| ViolationSummary { name: name.to_owned(), ..ViolationSummary::default() })
                 .collect(),
             fault_count: Some(faults),
             ..RunSummary::default()
@@ -59,7 +59,7 @@ mod tests {
         let runs = [("a", "crash loss", 9), ("a", "crash", 2), ("a", "", 1), ("b", "crash", 5)].map(run);
         let found = groups(&runs)
             .into_iter()
-            .map(|it| (&*it.problem.name, it.smallest.fault_count, it.members, it.out_of));
+            .map(|it| (&*it.violation.name, it.smallest.fault_count, it.members, it.out_of));
         let expected = [
             ("crash", Some(2), vec![1, 0], 3),
             ("loss", Some(9), vec![0], 3),

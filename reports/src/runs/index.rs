@@ -1,4 +1,4 @@
-//! Renders the index of many runs: their distinct problems, and a table that `assets/index.js` sorts and filters.
+//! Renders the index of many runs: their distinct violations, and a table that `assets/index.js` sorts and filters.
 
 use labrys_checker::verdict::Validity;
 use maud::{Markup, PreEscaped, html};
@@ -9,7 +9,7 @@ use crate::columns::script_safe;
 use crate::describe::{count, display_name, plural, shortened};
 use crate::page::sections::head;
 use crate::page::{document, encoded_path, validity_class};
-use crate::{Problem, summary};
+use crate::{ViolationSummary, summary};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/index.js")];
 /// Maximum length of a reason or a command, in characters.
@@ -61,35 +61,39 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
     document(&title, &body)
 }
 
-/// Summarizes the index for the terminal: the number of runs with each verdict, and their [`problems`].
+/// Summarizes the index for the terminal: the number of runs with each verdict, and their [`violations`].
 #[must_use]
 pub fn text(runs: &[RunSummary]) -> String {
-    format!("{}: {}\n{}", plural(runs.len() as u64, "run"), counts(runs), problems(runs))
+    format!("{}: {}\n{}", plural(runs.len() as u64, "run"), counts(runs), violations(runs))
 }
 
-/// Lists the distinct problems of `runs` for the terminal: how many runs show each, and the smallest of those.
+/// Lists the distinct violations of `runs` for the terminal: how many runs show each, and the smallest of those.
 #[must_use]
-pub fn problems(runs: &[RunSummary]) -> String {
+pub fn violations(runs: &[RunSummary]) -> String {
     let groups = groups(runs);
     let mut text = String::new();
-    for Group { problem, smallest, members, out_of } in groups.iter().take(GROUPS_ON_A_SCREEN) {
+    for Group { violation, smallest, members, out_of } in groups.iter().take(GROUPS_ON_A_SCREEN) {
         let share = format!("{} of {out_of}", members.len());
         let of = if *out_of < runs.len() { format!("{}: ", subject(smallest)) } else { String::new() };
-        text += &format!("{share:>10}  {of}{}\n", headline(problem, 200));
+        text += &format!("{share:>10}  {of}{}\n", headline(violation, 200));
         let example = format!("smallest: {}: {}", size(smallest), shortened(&smallest.command, TEXT_LIMIT));
-        text.extend(problem.labels().chain([example]).map(|line| format!("{:12}{line}\n", "")));
+        text.extend(violation.labels().chain([example]).map(|line| format!("{:12}{line}\n", "")));
     }
     if groups.len() > GROUPS_ON_A_SCREEN {
         text += &format!(
             "  … and {} in the index\n",
-            plural((groups.len() - GROUPS_ON_A_SCREEN) as u64, "more problem")
+            plural((groups.len() - GROUPS_ON_A_SCREEN) as u64, "more violation")
         );
     }
     text
 }
 
-fn headline(problem: &Problem, limit: usize) -> String {
-    format!("{}{}", if problem.is_undecided { "unknown: " } else { "" }, shortened(&problem.message, limit))
+fn headline(violation: &ViolationSummary, limit: usize) -> String {
+    format!(
+        "{}{}",
+        if violation.is_undecided { "unknown: " } else { "" },
+        shortened(&violation.message, limit)
+    )
 }
 
 /// `seed 7, 3 faults`.
@@ -165,10 +169,10 @@ fn row(run: &RunSummary, groups: &[usize], links: Links) -> Value {
 fn failures(groups: &[Group<'_>], links: Links) -> Markup {
     html! {
         section #failures {
-            h2 { "Problems" }
+            h2 { "Violations" }
             div.scroll { table.groups {
-                caption { "A run can have several." }
-                thead { (head(&["runs", "problem", "system", "smallest run"])) }
+                caption { "A run can have several. Undecided checks are listed last." }
+                thead { (head(&["runs", "violation", "system", "smallest run"])) }
                 tbody { @for (number, group) in groups.iter().enumerate().take(GROUPS_LIMIT) { (group_row(number, group, links)) } }
             } }
             @if groups.len() > GROUPS_LIMIT { p { "… and " (plural((groups.len() - GROUPS_LIMIT) as u64, "more group")) } }
@@ -177,14 +181,14 @@ fn failures(groups: &[Group<'_>], links: Links) -> Markup {
 }
 
 fn group_row(number: usize, group: &Group<'_>, links: Links) -> Markup {
-    let Group { problem, smallest, members, out_of } = group;
+    let Group { violation, smallest, members, out_of } = group;
     let link = link(smallest, links);
     html! { tr {
         td.number {
             a href={ "#group=" (number) } { strong { (count(members.len() as u64)) } " of " (count(*out_of as u64)) }
             br; progress value=(members.len()) max=(out_of) aria-hidden="true" {}
         }
-        td { (headline(problem, TEXT_LIMIT)) @for label in problem.labels() { br; strong { (label) } } }
+        td { (headline(violation, TEXT_LIMIT)) @for label in violation.labels() { br; strong { (label) } } }
         td { (subject(smallest)) }
         td {
             @if link.is_empty() { (size(smallest)) } @else { a href=(link) { (size(smallest)) } }

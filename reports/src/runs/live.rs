@@ -11,7 +11,7 @@ use crate::report::ReportError;
 use crate::{Inputs, rate};
 
 const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/live.js")];
-/// The window over which the current rate is averaged.
+/// The window over which the current rate is averaged. It spans about two refreshes of the page.
 const RECENT_NS: u64 = 2_000_000_000;
 
 /// Renders the live view, which the local server shows for a run without a report. `inputs` holds the history so far and its verdict. The

@@ -8,9 +8,9 @@ use labrys_checker::verdict::{Validity, Verdict};
 use serde::{Deserialize, Serialize};
 
 pub use self::groups::{Group, groups};
-pub use self::index::{Links, index, problems, text};
+pub use self::index::{Links, index, text, violations};
 pub use self::live::live;
-use crate::{Problem, RunDescription};
+use crate::{RunDescription, ViolationSummary};
 
 /// One row of the index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,8 +40,8 @@ pub struct RunSummary {
     pub anomaly: String,
     /// Why the run is not valid.
     pub reason: String,
-    /// Its distinct problems.
-    pub problems: Vec<Problem>,
+    /// Its distinct violations.
+    pub violations: Vec<ViolationSummary>,
     /// Number of faults in the run, if it is known.
     pub fault_count: Option<usize>,
     /// The command that repeats the run; empty if unknown.
@@ -71,7 +71,7 @@ impl RunSummary {
             seed: run.seed,
             started: run.started,
             command: run.command,
-            problems: run.problems,
+            violations: run.violations,
             ..RunSummary::default()
         }
     }

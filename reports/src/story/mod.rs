@@ -1,11 +1,12 @@
-//! [`Story`]: the few steps of a simulated run that concern its violation.
+//! [`Story`]: the few steps of a simulated run, such as messages, writes and log lines, that explain its
+//! violation.
 //!
-//! `select` chooses them from all that the nodes did, and `trail` recognizes the violation's data in a step. The choice is a heuristic, and
-//! no verdict depends on it.
+//! `select` chooses them from everything that the nodes did, and `pattern` recognizes the violation's data in
+//! a step. The choice is a heuristic, and no verdict depends on it.
 
+mod pattern;
 mod requests;
 mod select;
-mod trail;
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
@@ -21,28 +22,29 @@ use crate::describe::{display_name, plural};
 pub use crate::nodes::CLIENTS;
 use crate::plots::seconds;
 
-/// The most characters of a step on the terminal, and elsewhere.
+/// Maximum length of a step on the terminal, in characters, so that a story fits a screen.
 const SHORT_TEXT: usize = 150;
+/// Maximum length of a step elsewhere, in characters.
 const LONG_TEXT: usize = 400;
 
 /// The distance between the vertical lines of the diagram.
 const COLUMN_PX: usize = 48;
-const MOST_LINES: usize = 256;
+const MAX_LINES: usize = 256;
 
 /// How a violation came about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Story {
-    /// The failure that it explains.
+    /// The violation that it explains.
     pub failure: Option<FailureId>,
     /// The steps that matter most, in order. They fit a screen.
-    pub brief: Vec<Step>,
-    /// A wider choice, for the report.
-    pub full: Vec<Step>,
+    pub brief: Vec<StoryStep>,
+    /// A longer selection, for the HTML report.
+    pub full: Vec<StoryStep>,
 }
 
 /// Something that happened in a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Step {
+pub struct StoryStep {
     /// When, on the clock of the history.
     pub time_ns: u64,
     /// The node's name, or [`CLIENTS`]. Empty for a fault.
@@ -62,7 +64,7 @@ pub struct Step {
     pub file: Option<PathBuf>,
 }
 
-/// What a [`Step`] concerns.
+/// What a [`StoryStep`] concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepKind {
@@ -81,17 +83,17 @@ pub enum StepKind {
         /// The client's end of the connection, if it is one of a client.
         #[serde(skip)]
         client: Option<SocketAddrV4>,
-        /// What it is for, if it is a request.
+        /// For a request, whether it reads or writes.
         #[serde(skip)]
         access: Option<Access>,
     },
     /// A message to this receiver, on a link that a partition has cut.
     Blocked(String),
-    /// The simulator holds a thread up.
+    /// The simulator stalls a thread.
     Stall {
-        /// For how long.
+        /// The duration of the stall.
         length_ns: u64,
-        /// The number of functions that the step names before a line of the program itself.
+        /// Number of library frames that precede the program's own code in the step's stack trace.
         library_frames: usize,
     },
     /// A fault on these nodes begins or ends.
@@ -103,15 +105,15 @@ pub enum StepKind {
 /// What a request does with data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Access {
-    /// It changes some.
+    /// It changes data.
     Write,
-    /// Its words do not tell.
+    /// Its text does not say.
     Unknown,
     /// It only reads.
     Read,
 }
 
-impl Step {
+impl StoryStep {
     fn receiver(&self) -> Option<&str> {
         if let StepKind::Message { to, .. } | StepKind::Blocked(to) = &self.kind { Some(to) } else { None }
     }
@@ -146,7 +148,7 @@ impl Step {
         };
         let colon = if self.what.is_empty() || data.is_empty() { "" } else { ": " };
         let text = labrys_sanitize::text::line(format_args!("{}{colon}{data}", self.what));
-        // The place of a stall is of no use in part.
+        // A stall's stack trace is useless if it is truncated.
         let limit = if matches!(self.kind, StepKind::Stall { .. }) { LONG_TEXT } else { limit };
         if text.chars().count() > limit { format!("{text:.limit$}…") } else { text }
     }
@@ -167,7 +169,7 @@ fn readable_parts(data: &str) -> String {
 }
 
 /// Formats it as one line.
-impl fmt::Display for Step {
+impl fmt::Display for StoryStep {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{:.6} s  {}  {}", seconds(self.time_ns), self.who(), self.text(LONG_TEXT))
     }
@@ -177,7 +179,7 @@ impl Story {
     /// Formats it for the terminal.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut out = "Story: the steps that concern this failure (the report has more)\n".to_owned();
+        let mut out = "Story: the steps related to this violation (the report has more)\n".to_owned();
         let width = self.brief.iter().map(|step| step.who().chars().count()).max().unwrap_or(0);
         for step in &self.brief {
             let (time_s, who) = (seconds(step.time_ns), step.who());
@@ -190,7 +192,7 @@ impl Story {
     pub(crate) fn section(&self) -> Markup {
         html! { section #story {
             h2 { "Story" }
-            p.soft { "The steps that concern the failure. A message is drawn when it is sent. The run's internal/steps.txt lists the others too." }
+            p.soft { "The steps related to the violation. A message is drawn when it is sent. The run's internal/steps.txt lists the others too." }
             (diagram(&self.brief))
             @if self.full.len() > self.brief.len() {
                 details { summary { "The same with more steps" } (diagram(&self.full)) }
@@ -200,9 +202,10 @@ impl Story {
 }
 
 /// Draws a sequence diagram: a vertical line for each node, and a row for each step, with its text beside it.
-fn diagram(steps: &[Step]) -> Markup {
-    let nodes: BTreeSet<&str> = steps.iter().flat_map(Step::nodes).filter(|name| *name != CLIENTS).collect();
-    let lines: Vec<&str> = [CLIENTS].into_iter().chain(nodes).take(MOST_LINES).collect();
+fn diagram(steps: &[StoryStep]) -> Markup {
+    let nodes: BTreeSet<&str> =
+        steps.iter().flat_map(StoryStep::nodes).filter(|name| *name != CLIENTS).collect();
+    let lines: Vec<&str> = [CLIENTS].into_iter().chain(nodes).take(MAX_LINES).collect();
     let x = |name: &str| lines.iter().position(|line| *line == name).unwrap_or(0) * COLUMN_PX + COLUMN_PX / 2;
     let width = lines.len() * COLUMN_PX;
     html! { div.scroll { table.log.sequence {
@@ -239,7 +242,7 @@ mod tests {
     #[test]
     fn binary_data_is_shown_by_its_size_and_its_words() {
         let text = |data: &str, binary_bytes| {
-            let step = Step {
+            let step = StoryStep {
                 file: None,
                 time_ns: 0,
                 node: "n1".to_owned(),

@@ -3,21 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::failure::gist;
+use labrys_checker::failure::slug;
 
-use super::trail::Trail;
-use super::{Access, CLIENTS, Step, StepKind};
+use super::pattern::Pattern;
+use super::{Access, CLIENTS, StepKind, StoryStep};
 
-/// So many requests of the faulty node before its fault show what it was in the middle of.
-const LEAD_IN: usize = 3;
+/// Number of a node's requests that are shown before its fault. A few show what it was doing; more would
+/// crowd out the fault's effects.
+const REQUESTS_BEFORE_FAULT: usize = 3;
 
-/// Returns the positions of the requests that explain most, the best first. O(steps × trails), apart from sorting.
-pub(super) fn ranked(steps: &[Step], trails: &[Trail]) -> Vec<usize> {
+/// Returns the positions of the requests that explain most, the best first. O(steps × patterns), apart from sorting.
+pub(super) fn ranked(steps: &[StoryStep], patterns: &[Pattern]) -> Vec<usize> {
     let access = |at: usize| match steps[at].kind {
         StepKind::Message { access, .. } if steps[at].node != CLIENTS && !steps[at].is_unreadable() => access,
         _ => None,
     };
-    let is_followed = |at: usize| trails.iter().any(|trail| trail.find(&steps[at].data).is_some());
+    let is_followed = |at: usize| patterns.iter().any(|pattern| pattern.find(&steps[at].data).is_some());
     let requests = Vec::from_iter((0..steps.len()).filter(|at| access(*at).is_some()));
     let followed = Vec::from_iter(requests.iter().copied().filter(|at| is_followed(*at)));
     let faults = Vec::from_iter((0..steps.len()).filter(|at| matches!(steps[*at].kind, StepKind::Fault(_))));
@@ -27,7 +28,8 @@ pub(super) fn ranked(steps: &[Step], trails: &[Trail]) -> Vec<usize> {
     let anchor = fault.unwrap_or(steps.len());
     let is_faulty =
         |at: &usize| fault.is_some_and(|fault| *at < fault && steps[*at].node == steps[fault].node);
-    let mut ranking = Vec::from_iter(requests.iter().copied().rev().filter(is_faulty).take(LEAD_IN));
+    let mut ranking =
+        Vec::from_iter(requests.iter().copied().rev().filter(is_faulty).take(REQUESTS_BEFORE_FAULT));
 
     let mut others = if followed.is_empty() { requests } else { followed };
     others.retain(|at| !ranking.contains(at));
@@ -36,9 +38,9 @@ pub(super) fn ranked(steps: &[Step], trails: &[Trail]) -> Vec<usize> {
     let mut counts = BTreeMap::new();
     let mut ranks = Vec::new();
     for at in others {
-        let count = counts.entry((steps[at].who(), gist(&steps[at].data))).or_insert(0);
+        let count = counts.entry((steps[at].who(), slug(&steps[at].data))).or_insert(0);
         *count += 1;
-        // A second write may be the bug. More are a loop.
+        // Show a write twice, because the duplicate may be the bug. More repetitions suggest a loop.
         if *count <= if access(at) == Some(Access::Read) { 1 } else { 2 } {
             ranks.push((access(at), ranks.len(), at));
         }

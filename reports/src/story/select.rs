@@ -5,44 +5,50 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use labrys_checker::failure::{FailureId, gist};
+use labrys_checker::failure::{FailureId, slug};
 use labrys_checker::observer::{CommandPhase, Observation};
 use labrys_checker::verdict::Evidence;
 use labrys_history::{EventKind, Operation};
 
-use super::trail::{Trail, find_word};
-use super::{CLIENTS, Step, StepKind, Story};
+use super::pattern::{Pattern, find_word};
+use super::{CLIENTS, StepKind, Story, StoryStep};
 use crate::Inputs;
 use crate::facts::Facts;
 use crate::faults::{Family, Fault, unquoted};
 use crate::proof::{Proof, Shown, leading_check};
 
-/// The shares of a brief story: steps that carry the data, other work for the operations, stalls, unusual steps with and without [`ALARMS`],
-/// and faults.
-const CARRIERS: usize = 12;
+/// Quotas of lines in a brief story, which must fit a screen. In order: steps that contain the violation's
+/// data, other work for its operations, stalls, unusual steps with and without [`ALARMS`], and faults. The
+/// data gets the most, as the most direct evidence.
+const DATA_STEPS: usize = 12;
 const WORK: usize = 4;
 const STALLS: usize = 2;
 const ALARMING: usize = 5;
 const UNUSUAL: usize = 3;
 const FAULTS: usize = 3;
-/// The shares of a full story are so many times larger.
+/// Factor by which the quotas grow for the HTML report, which need not fit a screen.
 const FULL_SCALE: usize = 8;
 
-/// A step that recurs more often than this during a violation is routine.
+/// A step that recurs more often than this during a violation is routine. A lower limit would hide retries,
+/// and a higher one would show heartbeats.
 const ROUTINE: usize = 5;
-/// Number of characters that are kept at the start of long data, and before the followed words.
+/// Number of characters kept at the start of long data, and before the matched words. Both parts and the
+/// match must fit one step on the terminal.
 const CONTEXT: usize = 45;
 
-/// The least length of a word with digits that is taken for an identifier.
+/// Minimum length for a word with digits to count as an identifier. Shorter ones, such as status codes and
+/// ports, would match unrelated steps.
 const IDENTIFIER_CHARS: usize = 8;
 
 /// How far the clock that the harness reads may be ahead of the times of steps.
 const SKEW_NS: u64 = 10_000;
-/// An exchange belongs to an operation only if it begins or ends this close to it.
-const MISFIT_NS: u64 = 2_000_000;
+/// A request and its reply match an operation only if they begin or end within this time of it. A larger
+/// tolerance would match other clients' requests.
+const MATCH_TOLERANCE_NS: u64 = 2_000_000;
 
-/// How long before the first operation of a violation the nodes are watched.
-const PRELUDE_NS: u64 = 60_000_000_000;
+/// How long before a violation's first operation steps are recorded. A longer time would catch earlier
+/// causes, at the cost of a larger recording.
+const LOOKBACK_NS: u64 = 60_000_000_000;
 
 /// Parts of the words with which logs announce trouble, a loss of data, or a change of roles.
 const ALARMS: &str = "error fail fatal panic warn corrupt lost drop discard flush truncat compact evict expir rollback \
@@ -55,8 +61,8 @@ pub struct Subject<'a> {
     proof: Proof,
     /// The nodes that the evidence names.
     nodes: BTreeSet<String>,
-    trails: Vec<Trail>,
-    /// When the command ran that has failed, if one has.
+    patterns: Vec<Pattern>,
+    /// The phase of the command that failed, if any.
     phase: Option<CommandPhase>,
 }
 
@@ -85,34 +91,34 @@ impl<'a> Subject<'a> {
             };
             Some(phase)
         });
-        let trails = match evidence {
+        let patterns = match evidence {
             Some(Evidence::Broken(broken)) if !broken.follow.is_empty() => {
-                broken.follow.iter().map(|text| Trail::named(text)).collect()
+                broken.follow.iter().map(|text| Pattern::named(text)).collect()
             }
-            // What a test complains about is often an identifier that it has made up.
+            // A test's error message often contains an identifier that the test generated.
             Some(Evidence::Broken(broken)) if phase.is_some() => {
                 let words = broken.what.split(|it: char| !it.is_alphanumeric());
                 words
                     .filter(|word| word.len() >= IDENTIFIER_CHARS && word.contains(char::is_numeric))
-                    .map(Trail::named)
+                    .map(Pattern::named)
                     .collect()
             }
             Some(_) | None => {
                 let all = &facts.operations;
-                proof.operations.iter().flat_map(|shown| Trail::of(&all[shown.position], all)).collect()
+                proof.operations.iter().flat_map(|shown| Pattern::of(&all[shown.position], all)).collect()
             }
         };
-        Subject { nodes: facts.nodes_of(&proof, &events), facts, failure, proof, trails, phase }
+        Subject { nodes: facts.nodes_of(&proof, &events), facts, failure, proof, patterns, phase }
     }
 
-    /// Returns whether the failure is that of a command which ran before the history began.
+    /// Returns whether the violation comes from a command that ran before the history began.
     #[must_use]
     pub fn precedes_history(&self) -> bool {
         matches!(self.phase, Some(CommandPhase::First | CommandPhase::Repeated))
     }
 
-    /// Returns the last fault at a message that has fired before a command's failure.
-    fn last_trap(&self) -> Option<&Fault> {
+    /// Returns the last message fault that fired before the command failed.
+    fn last_message_fault(&self) -> Option<&Fault> {
         self.phase?;
         self.facts.faults.iter().rfind(|it| {
             it.family == Family::Message && it.took_effect == Some(true) && it.apply_ns <= self.proof.at_ns
@@ -123,8 +129,8 @@ impl<'a> Subject<'a> {
     #[must_use]
     pub fn period_ns(&self) -> RangeInclusive<u64> {
         let end_ns = self.moments_ns().iter().map(|it| *it.end()).fold(self.proof.at_ns, u64::max);
-        let from_ns = self.proof.from_ns.saturating_sub(PRELUDE_NS);
-        self.last_trap().map_or(from_ns, |trap| from_ns.min(trap.apply_ns))..=end_ns
+        let from_ns = self.proof.from_ns.saturating_sub(LOOKBACK_NS);
+        self.last_message_fault().map_or(from_ns, |fault| from_ns.min(fault.apply_ns))..=end_ns
     }
 
     /// Returns the periods whose stalls it needs: those of the operations, or else that of the violation.
@@ -143,7 +149,7 @@ impl<'a> Subject<'a> {
 
     /// Chooses from the `steps` of nodes and clients, which are in order. O(steps × operations of the violation), apart from sorting.
     #[must_use]
-    pub fn story(&self, steps: &[Step]) -> Story {
+    pub fn story(&self, steps: &[StoryStep]) -> Story {
         let call = |shown| {
             let period_ns = self.period_of(shown);
             let operation = &self.facts.operations[shown.position];
@@ -151,19 +157,20 @@ impl<'a> Subject<'a> {
             let reply = if is_answered { reply_in(steps, &period_ns) } else { None };
             Call { shown, operation, period_ns, reply }
         };
-        let teller = Teller { subject: self, steps, calls: self.proof.operations.iter().map(call).collect() };
-        let carriers = teller.carriers();
-        let work = teller.work(carriers.is_empty());
+        let selector =
+            Selector { subject: self, steps, calls: self.proof.operations.iter().map(call).collect() };
+        let data_steps = selector.data_steps();
+        let work = selector.work(data_steps.is_empty());
         let requests =
-            if self.phase.is_some() { super::requests::ranked(steps, &self.trails) } else { Vec::new() };
-        // A database repeats in its replies and its files what the requests say better.
-        let carriers = if requests.is_empty() { carriers } else { requests };
-        let unusual = teller.unusual();
+            if self.phase.is_some() { super::requests::ranked(steps, &self.patterns) } else { Vec::new() };
+        // Prefer requests: a database's replies and files have the same data in a less readable form.
+        let data_steps = if requests.is_empty() { data_steps } else { requests };
+        let unusual = selector.unusual();
         let alarming = unusual.iter().copied().filter(|at| is_alarming(&steps[*at])).collect();
         let rankings = [
-            (carriers, CARRIERS),
+            (data_steps, DATA_STEPS),
             (work, WORK),
-            (teller.stalls(), STALLS),
+            (selector.stalls(), STALLS),
             (alarming, ALARMING),
             (unusual, UNUSUAL),
         ];
@@ -173,7 +180,7 @@ impl<'a> Subject<'a> {
                 let new: Vec<usize> = ranking.iter().copied().filter(|at| !chosen.contains(at)).collect();
                 chosen.extend(new.into_iter().take(share * scale));
             }
-            teller.tell(&chosen, FAULTS * scale)
+            selector.tell(&chosen, FAULTS * scale)
         };
         Story { failure: self.failure.clone(), brief: tell(1), full: tell(FULL_SCALE) }
     }
@@ -184,23 +191,23 @@ struct Call<'a> {
     shown: &'a Shown,
     operation: &'a Operation<'a>,
     period_ns: RangeInclusive<u64>,
-    reply: Option<&'a Step>,
+    reply: Option<&'a StoryStep>,
 }
 
 impl Call<'_> {
     /// Returns whether the node that replied took this step while the operation was waiting for it.
-    fn waits_for(&self, step: &Step) -> bool {
+    fn waits_for(&self, step: &StoryStep) -> bool {
         self.reply.is_some_and(|reply| {
             reply.node == step.node && (*self.period_ns.start()..=reply.time_ns).contains(&step.time_ns)
         })
     }
 
-    fn is_served_by(&self, step: &Step) -> bool {
+    fn is_served_by(&self, step: &StoryStep) -> bool {
         self.waits_for(step) && self.reply.is_some_and(|reply| reply.thread == step.thread)
     }
 
     /// Returns its start and its end.
-    fn steps(&self, names_thread: bool) -> [Step; 2] {
+    fn steps(&self, names_thread: bool) -> [StoryStep; 2] {
         let (index, description) = (self.operation.invoke_index(), &self.shown.description);
         let request = if self.operation.value().is_nil() { self.operation.f() } else { description };
         let outcome = match self.operation.completion().kind() {
@@ -212,7 +219,7 @@ impl Call<'_> {
         let mut end = event(*self.period_ns.end(), CLIENTS, format!("#{index} {outcome}"));
         if let Some(reply) = self.reply {
             start.kind = StepKind::Message { to: reply.node.clone(), client: None, access: None };
-            end = Step { what: end.what, ..reply.clone() };
+            end = StoryStep { what: end.what, ..reply.clone() };
         }
         if names_thread && let Some(thread) = end.thread {
             end.what += &format!(" in thread {thread}");
@@ -223,8 +230,8 @@ impl Call<'_> {
     }
 }
 
-fn event(time_ns: u64, node: &str, what: String) -> Step {
-    Step {
+fn event(time_ns: u64, node: &str, what: String) -> StoryStep {
+    StoryStep {
         time_ns,
         node: node.to_owned(),
         thread: None,
@@ -238,7 +245,7 @@ fn event(time_ns: u64, node: &str, what: String) -> Step {
 
 /// Returns the reply to the operation with this period: the last message on the connection whose exchange fits the period best. A request
 /// follows its invocation at once, whereas a reply has to travel, so the start counts for more.
-fn reply_in<'a>(steps: &'a [Step], period_ns: &RangeInclusive<u64>) -> Option<&'a Step> {
+fn reply_in<'a>(steps: &'a [StoryStep], period_ns: &RangeInclusive<u64>) -> Option<&'a StoryStep> {
     let (mut asked_ns, mut replies) = (BTreeMap::new(), Vec::new());
     let widened_ns = period_ns.start().saturating_sub(SKEW_NS)..=*period_ns.end();
     for step in steps.iter().filter(|step| widened_ns.contains(&step.time_ns)) {
@@ -247,34 +254,35 @@ fn reply_in<'a>(steps: &'a [Step], period_ns: &RangeInclusive<u64>) -> Option<&'
             asked_ns.entry(client).or_insert(step.time_ns);
         } else if let Some(asked_ns) = asked_ns.get(&client) {
             let (start_ns, end_ns) = (asked_ns.abs_diff(*period_ns.start()), period_ns.end() - step.time_ns);
-            if start_ns.min(end_ns) < MISFIT_NS {
+            if start_ns.min(end_ns) < MATCH_TOLERANCE_NS {
                 replies.push((4 * start_ns + end_ns, step));
             }
         }
     }
-    replies.into_iter().min_by_key(|(misfit_ns, _)| *misfit_ns).map(|(_, reply)| reply)
+    replies.into_iter().min_by_key(|(error_ns, _)| *error_ns).map(|(_, reply)| reply)
 }
 
 /// Returns what stays the same when a step recurs with other data.
-fn shape(step: &Step) -> (String, String) {
+fn shape(step: &StoryStep) -> (String, String) {
     let is_on_file = matches!(step.kind, StepKind::Disk | StepKind::Error);
-    (step.who(), gist(if is_on_file { &step.what } else { &step.data }))
+    (step.who(), slug(if is_on_file { &step.what } else { &step.data }))
 }
 
-fn is_alarming(step: &Step) -> bool {
+fn is_alarming(step: &StoryStep) -> bool {
     let text = step.data.to_lowercase();
     step.kind == StepKind::Error || ALARMS.split(' ').any(|word| text.contains(word))
 }
 
-struct Teller<'a> {
+struct Selector<'a> {
     subject: &'a Subject<'a>,
-    steps: &'a [Step],
+    steps: &'a [StoryStep],
     calls: Vec<Call<'a>>,
 }
 
-impl Teller<'_> {
-    /// Returns the steps that have a rank, the least first. The history speaks for the messages from and to clients.
-    fn ranked<Rank: Ord>(&self, mut rank: impl FnMut(&Step) -> Option<Rank>) -> Vec<usize> {
+impl Selector<'_> {
+    /// Returns the positions of the steps that have a rank, the lowest first. Skips messages from and to
+    /// clients, which the history already shows.
+    fn ranked<Rank: Ord>(&self, mut rank: impl FnMut(&StoryStep) -> Option<Rank>) -> Vec<usize> {
         let of_nodes = self
             .steps
             .iter()
@@ -286,30 +294,33 @@ impl Teller<'_> {
     }
 
     /// Ranks the steps that carry the data: logs first, binary data later, and repetitions last.
-    fn carriers(&self) -> Vec<usize> {
+    fn data_steps(&self) -> Vec<usize> {
         let mut by_chance = BTreeSet::new();
         let mut unreadable = BTreeSet::new();
         let mut counts = BTreeMap::new();
         self.ranked(|step| {
-            let mut trails = self.subject.trails.iter().enumerate();
-            let (number, _) = trails.find(|(number, trail)| {
-                let is_in_time = trail.period_ns.contains(&step.time_ns);
-                if !(is_in_time || trail.is_unique) || trail.find(&step.data).is_none() {
+            let mut patterns = self.subject.patterns.iter().enumerate();
+            let (number, _) = patterns.find(|(number, pattern)| {
+                let is_in_time = pattern.period_ns.contains(&step.time_ns);
+                if !(is_in_time || pattern.is_unique) || pattern.find(&step.data).is_none() {
                     return false;
                 }
-                // A kind of step that had these words before any client sent them means something else by them.
+                // If steps of this shape contained the words before any client sent them, the match is a
+                // coincidence.
                 if !is_in_time {
                     by_chance.insert((*number, shape(step)));
                 }
                 !by_chance.contains(&(*number, shape(step)))
             })?;
-            // Binary data without words shows only that the data was sent or written, so once is enough, unless a fault has met it.
+            // Unreadable data shows only that it was sent or written, so show it once, unless a fault
+            // affected it.
             let is_lost = || step.kind == StepKind::Error || self.is_blocked(step) || self.is_unsynced(step);
             if step.is_unreadable() && !unreadable.insert((number, step.receiver().is_some())) && !is_lost() {
                 return None;
             }
             let count = *counts.entry((number, shape(step))).and_modify(|count| *count += 1).or_insert(0);
-            // The second time may be the bug. A test that waits for something asks many more times.
+            // Keep the second occurrence, which may be the bug. Drop later ones, which suggest a test that
+            // polls.
             if count > 1 && self.calls.is_empty() {
                 return None;
             }
@@ -335,7 +346,7 @@ impl Teller<'_> {
     }
 
     /// Returns the operations that other threads of its node have answered during a stall.
-    fn overtakers(&self, stall: &Step) -> Vec<(i32, u64)> {
+    fn overtakers(&self, stall: &StoryStep) -> Vec<(i32, u64)> {
         let StepKind::Stall { length_ns, .. } = stall.kind else { return Vec::new() };
         let overtaker = |call: &Call<'_>| {
             let reply = call.reply?;
@@ -349,7 +360,7 @@ impl Teller<'_> {
 
     /// Ranks the stalls during which something else of the violation happened: another operation, a fault, or the violation itself.
     fn stalls(&self) -> Vec<usize> {
-        let is_serving = |step: &Step| self.calls.iter().any(|call| call.is_served_by(step));
+        let is_serving = |step: &StoryStep| self.calls.iter().any(|call| call.is_served_by(step));
         // If one operation has overtaken another, the stalls of further threads only distract.
         let is_clear = self.steps.iter().any(|step| !self.overtakers(step).is_empty() && is_serving(step));
         self.ranked(|step| {
@@ -367,27 +378,29 @@ impl Teller<'_> {
             let matters = (is_overtaken && !is_clear)
                 || (is_serving && is_raced)
                 || (self.calls.is_empty()
-                    && self.subject.trails.is_empty()
-                    && self.subject.last_trap().is_none());
+                    && self.subject.patterns.is_empty()
+                    && self.subject.last_message_fault().is_none());
             // With nothing else to go by, a stall close to a line of the program itself is the best guess.
             let depth = if self.calls.is_empty() { library_frames } else { 0 };
             matters.then_some((depth, Reverse((is_serving, is_overtaken, length_ns))))
         })
     }
 
-    /// Ranks failed calls, and the lines of logs and changes of files that are not routine, from the faults that were active when the
-    /// violation began. Of those that are alike, only the last counts.
+    /// Ranks failed calls, and unusual log lines and file changes since the start of the faults that were
+    /// active when the violation began. Of steps with the same shape, only the last counts.
     fn unusual(&self) -> Vec<usize> {
         let Subject { facts, proof, nodes, .. } = self.subject;
         let active = facts.faults_during(proof.from_ns, proof.from_ns);
-        let from_ns = if self.calls.is_empty() && self.subject.trails.is_empty() {
+        let from_ns = if self.calls.is_empty() && self.subject.patterns.is_empty() {
             0
         } else {
             active.iter().map(|it| it.apply_ns).fold(proof.from_ns, u64::min)
         };
-        let is_candidate = |step: &Step| {
+        let is_candidate = |step: &StoryStep| {
             matches!(step.kind, StepKind::Log | StepKind::Error)
-                || (step.kind == StepKind::Disk && step.data.is_empty() && self.subject.last_trap().is_none())
+                || (step.kind == StepKind::Disk
+                    && step.data.is_empty()
+                    && self.subject.last_message_fault().is_none())
         };
         let mut times: BTreeMap<_, Vec<u64>> = BTreeMap::new();
         for step in self.steps.iter().filter(|step| is_candidate(step)) {
@@ -419,14 +432,15 @@ impl Teller<'_> {
         })
     }
 
-    /// Returns the chosen steps in order, with the operations, the changes of the leader, and at most so many faults.
-    fn tell(&self, chosen: &BTreeSet<usize>, most_faults: usize) -> Vec<Step> {
-        let Subject { facts, proof, nodes, trails, .. } = self.subject;
-        let mut told: Vec<Step> = chosen.iter().map(|at| self.explained(&self.steps[*at])).collect();
+    /// Returns the chosen steps in time order, with the operations, the leader changes, and at most
+    /// `max_faults` faults.
+    fn tell(&self, chosen: &BTreeSet<usize>, max_faults: usize) -> Vec<StoryStep> {
+        let Subject { facts, proof, nodes, patterns, .. } = self.subject;
+        let mut told: Vec<StoryStep> = chosen.iter().map(|at| self.explained(&self.steps[*at])).collect();
         let has_stalls = told.iter().any(|step| matches!(step.kind, StepKind::Stall { .. }));
         let carried: Vec<u64> = told
             .iter()
-            .filter(|step| trails.iter().any(|it| it.find(&step.data).is_some()))
+            .filter(|step| patterns.iter().any(|it| it.find(&step.data).is_some()))
             .map(|step| step.time_ns)
             .collect();
         told.extend(self.calls.iter().flat_map(|call| call.steps(has_stalls)));
@@ -439,13 +453,14 @@ impl Teller<'_> {
         // A fault at a message is a step of its own, at the moment when it fires.
         faults.retain(|fault| fault.family != Family::Message);
         let fired = self.ranked(|step| {
-            // A command runs for long, and nothing but the data says when it went wrong. Then the last fault is the best guess.
+            // A command spans a long time, so its start does not say when it went wrong. Prefer faults near
+            // the data, or near its end.
             let moment_ns = if self.subject.phase.is_some() { &proof.at_ns } else { &proof.from_ns };
             let distances_ns = carried.iter().chain([moment_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
             if let StepKind::Fault(_) = step.kind { distances_ns.min() } else { None }
         });
-        let mut around = BTreeSet::from_iter(fired.iter().copied().take(most_faults));
-        around.extend(fired.iter().take(most_faults).filter_map(|at| self.sent_before(*at)));
+        let mut around = BTreeSet::from_iter(fired.iter().copied().take(max_faults));
+        around.extend(fired.iter().take(max_faults).filter_map(|at| self.sent_before(*at)));
         told.extend(around.difference(chosen).map(|at| self.explained(&self.steps[*at])));
         let distance_ns = |fault: &Fault| {
             let period_ns = fault.apply_ns..=fault.end_ns(u64::MAX);
@@ -454,8 +469,8 @@ impl Teller<'_> {
             carried.iter().chain([&proof.from_ns, &proof.at_ns]).map(distance_ns).min()
         };
         faults.sort_by_key(|fault| distance_ns(fault));
-        for fault in faults.into_iter().take(most_faults) {
-            let step = |time_ns, verb| Step {
+        for fault in faults.into_iter().take(max_faults) {
+            let step = |time_ns, verb| StoryStep {
                 kind: StepKind::Fault(fault.nodes.clone()),
                 ..event(time_ns, "", format!("{verb}: {}", fault.what))
             };
@@ -466,7 +481,7 @@ impl Teller<'_> {
         }
         let period_ns = told.iter().map(|step| step.time_ns).min().unwrap_or(0)..=proof.at_ns;
         let changes = facts.nodes.leader_changes(&facts.leaders);
-        for leader in changes.iter().rev().filter(|it| period_ns.contains(&it.time_ns)).take(most_faults) {
+        for leader in changes.iter().rev().filter(|it| period_ns.contains(&it.time_ns)).take(max_faults) {
             told.push(event(leader.time_ns, &leader.node, "is seen to lead".to_owned()));
         }
         told.sort_by_key(|step| step.time_ns);
@@ -475,8 +490,9 @@ impl Teller<'_> {
 
     /// Returns the last message that a node sent just before a fault hit it. That step has happened, and the next one has not.
     fn sent_before(&self, fault: usize) -> Option<usize> {
+        /// An older message is unlikely to belong to the work that the fault interrupted.
         const JUST_BEFORE_NS: u64 = 100_000_000;
-        let Step { kind: StepKind::Fault(nodes), time_ns, .. } = &self.steps[fault] else { return None };
+        let StoryStep { kind: StepKind::Fault(nodes), time_ns, .. } = &self.steps[fault] else { return None };
         let at = self.steps[..fault]
             .iter()
             .rposition(|step| step.receiver().is_some() && nodes.contains(&step.node))?;
@@ -484,13 +500,13 @@ impl Teller<'_> {
     }
 
     /// Returns whether a step is a message on a link that is cut.
-    fn is_blocked(&self, step: &Step) -> bool {
+    fn is_blocked(&self, step: &StoryStep) -> bool {
         let faults = self.subject.facts.faults_during(step.time_ns, step.time_ns);
         step.receiver().is_some_and(|to| faults.iter().any(|fault| fault.drops(&step.node, to)))
     }
 
     /// Returns whether a step changes a file that is not synced until a power cut, in which the disk loses data of that file.
-    fn is_unsynced(&self, step: &Step) -> bool {
+    fn is_unsynced(&self, step: &StoryStep) -> bool {
         let (StepKind::Disk, Some(file)) = (&step.kind, &step.file) else { return false };
         let later = self.subject.facts.faults_during(step.time_ns, self.subject.proof.at_ns);
         let is_cut = |it: &&Fault| {
@@ -498,28 +514,30 @@ impl Teller<'_> {
         };
         let Some(cut) = later.into_iter().find(is_cut) else { return false };
         let period_ns = step.time_ns..=cut.applied_ns.unwrap_or(cut.apply_ns);
-        let is_sync =
-            |it: &Step| it.kind == StepKind::Sync && it.file == step.file && period_ns.contains(&it.time_ns);
+        let is_sync = |it: &StoryStep| {
+            it.kind == StepKind::Sync && it.file == step.file && period_ns.contains(&it.time_ns)
+        };
         cut.lost_files.iter().any(|(node, lost)| *node == step.node && file.ends_with(lost))
             && !self.steps.iter().any(is_sync)
     }
 
-    /// Returns a step with what it means for the violation, and without the data that lies far before the followed words.
-    fn explained(&self, step: &Step) -> Step {
+    /// Annotates a step with its effect on the violation, and elides data that lies far before the matched
+    /// words.
+    fn explained(&self, step: &StoryStep) -> StoryStep {
         let mut told = step.clone();
-        // The framing of a query says nothing, and its quotes take room.
+        // Drop a query's binary framing and quotes to save space.
         if self.subject.phase.is_some() && step.binary_bytes.is_some() && !step.is_unreadable() {
             (told.data, told.binary_bytes) =
                 (super::readable_parts(&step.data).trim().replace('"', ""), None);
         }
-        // So do the lengths in the protocol of Redis.
+        // Drop the length prefixes of the Redis protocol too.
         if self.subject.phase.is_some() && told.data.starts_with('*') {
             let is_length = |word: &&str| {
                 word.strip_prefix(['*', '$']).is_some_and(|number| number.parse::<u32>().is_ok())
             };
             told.data = Vec::from_iter(told.data.split(' ').filter(|word| !is_length(word))).join(" ");
         }
-        if let Some(at) = self.subject.trails.iter().find_map(|trail| trail.find(&told.data)) {
+        if let Some(at) = self.subject.patterns.iter().find_map(|pattern| pattern.find(&told.data)) {
             let before: Vec<char> = told.data[..at].chars().collect();
             if before.len() > 2 * CONTEXT {
                 let [head, tail] =

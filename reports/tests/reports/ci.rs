@@ -37,7 +37,7 @@ fn suites() -> Vec<Suite> {
     let reason = "Key 3 is not linearizable: #4 read 7 & not 8.";
     let keys = vec![key(3, reason), key(4, "")];
     let invalid = vec![
-        check("linearizable", Validity::Invalid, &format!("{reason} 1 other key is not checked."), keys),
+        check("linearizable", Validity::Invalid, &format!("{reason} Another key is not checked."), keys),
         check("one-leader-per-term", Validity::Unknown, "The time limit of 1s ran out.", Vec::new()),
     ];
     let valid = vec![check("linearizable", Validity::Valid, "", vec![key(Value::Null, "")])];
@@ -55,7 +55,7 @@ fn junit_has_a_case_for_each_checker_and_each_invalid_key() {
     <testsuites name="labrys" tests="5" failures="1" errors="2">
       <testsuite name="runs/a b.edn" tests="3" failures="1" errors="1">
         <testcase classname="labrys" name="runs/a b.edn: linearizable, other keys"></testcase>
-        <testcase classname="labrys" name="runs/a b.edn: linearizable, key 3"><failure type="invalid" message="Key 3 is not linearizable: #4 read 7 &amp; not 8. 1 other key is not checked.">Key 3 is not linearizable: #4 read 7 &amp; not 8. 1 other key is not checked.
+        <testcase classname="labrys" name="runs/a b.edn: linearizable, key 3"><failure type="invalid" message="Key 3 is not linearizable: #4 read 7 &amp; not 8. Another key is not checked.">Key 3 is not linearizable: #4 read 7 &amp; not 8. Another key is not checked.
 
     #2 is in line 3 of runs/a b.edn.
     Stale read: 100% &lt;stale&gt;  (events #2, #4)
@@ -86,7 +86,7 @@ fn markdown_explains_what_is_not_valid_first() {
     insta::assert_snapshot!(markdown(&suites()), @r"
     ### ✗ INVALID: runs/a b.edn
 
-    **linearizable, key 3**: Key 3 is not linearizable: `#4` read 7 \& not 8. 1 other key is not checked.
+    **linearizable, key 3**: Key 3 is not linearizable: `#4` read 7 \& not 8. Another key is not checked.
 
     ```text
     #2 is in line 3 of runs/a b.edn.
@@ -119,7 +119,7 @@ fn markdown_explains_what_is_not_valid_first() {
 
 #[test]
 fn run_counts_of_a_failed_campaign_are_not_labelled_valid() {
-    let numbers = "Runs: 3, valid: 2, new failures: 1";
+    let numbers = "Runs: 3, valid: 2, new violations: 1";
     let ran = Case::new("the campaign ran", "", Some(Validity::Valid), numbers, "");
     let failed = Case::new("replicas-agree", "", Some(Validity::Invalid), "n1 and n2 differ.", "");
     let of_campaign = |cases| markdown(&[Suite::of_campaign("my-db", cases)]);
@@ -128,7 +128,7 @@ fn run_counts_of_a_failed_campaign_are_not_labelled_valid() {
 
     **replicas-agree**: n1 and n2 differ.
 
-    Runs: 3, valid: 2, new failures: 1
+    Runs: 3, valid: 2, new violations: 1
     ");
     assert_eq!(of_campaign(vec![ran]), format!("### ✓ VALID\n\n- **my-db**: {numbers}\n\n"));
 }
@@ -161,7 +161,7 @@ fn an_anomaly_says_what_its_transactions_did() {
 #[test]
 fn annotations_are_one_line_for_each_suite_that_is_not_valid() {
     insta::assert_snapshot!(annotations(&suites()), @r"
-    ::error title=✗ INVALID%3A runs/a b.edn::Key 3 is not linearizable: #4 read 7 & not 8. 1 other key is not checked.%0AThe time limit of 1s ran out.%0Areport  out/index.html
+    ::error title=✗ INVALID%3A runs/a b.edn::Key 3 is not linearizable: #4 read 7 & not 8. Another key is not checked.%0AThe time limit of 1s ran out.%0Areport  out/index.html
     ::error title=✗ NO VERDICT%3A c.edn::expected :invoke, found `:begin`
     ");
     let unknown = vec![check("statistics", Validity::Unknown, "50 %,\nno more", Vec::new())];
@@ -189,10 +189,18 @@ fn many_invalid_keys_share_a_case() {
 
 #[test]
 fn a_verdict_that_no_key_explains_has_its_own_case() {
-    let linearizable = check("linearizable", Validity::Unknown, "No time was left.", vec![key(1, "")]);
+    let linearizable = check(
+        "linearizable",
+        Validity::Unknown,
+        "The budget ran out before this fault was tested.",
+        vec![key(1, "")],
+    );
     let cases = suite("a.edn", None, vec![linearizable]).cases;
     assert_eq!(cases.len(), 1);
-    assert_eq!((cases[0].part.as_str(), cases[0].reason.as_str()), ("", "No time was left."));
+    assert_eq!(
+        (cases[0].part.as_str(), cases[0].reason.as_str()),
+        ("", "The budget ran out before this fault was tested.")
+    );
 }
 
 /// Results with duplicate names, and with characters that are special in XML, Markdown or URIs.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use labrys_checker::CheckConfig;
 use labrys_checker::verdict::{
-    Anomaly, Candidate, CheckVerdict, Configuration, CutShort, Evidence, ExplanationPart, NonLinearizable,
-    PartitionVerdict, Step, Surviving, Validity, Verdict,
+    Anomaly, Candidate, CheckVerdict, Configuration, CutShort, Evidence, ExplanationPart,
+    LinearizedOperation, NonLinearizable, PartitionVerdict, Surviving, Validity, Verdict,
 };
 use labrys_history::{Draft, Event, EventKind, History, Process, ReadOptions, Value, read_bytes};
 use labrys_reports::report::{Rendered, render};
@@ -228,7 +228,7 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
         prefix_end: 1,
         operation: 0,
         omitted_steps: 0,
-        longest_linearization: vec![Step {
+        longest_linearization: vec![LinearizedOperation {
             operation: 0,
             description: hostile_text.clone(),
             state: hostile_text.clone(),

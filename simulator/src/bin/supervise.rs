@@ -1,6 +1,7 @@
 //! Runs a command deterministically: `supervise SEED DIRECTORY /absolute/program ARGUMENTS…`.
 //!
-//! The command runs in a copy of `DIRECTORY`, which afterwards also has its output and its trace. The result is printed as JSON.
+//! The command runs in a copy of `DIRECTORY`, which afterwards also has its output and its trace. The result
+//! is printed as JSON.
 
 #[cfg(not(target_os = "linux"))]
 fn main() -> Result<(), &'static str> {
@@ -28,7 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         here: None,
         moved: Default::default(),
         stalls: None,
-        referee: None,
+        online_checker: None,
         caches: Default::default(),
         busy_loops: None,
         trace: format!("{directory}.trace").into(),

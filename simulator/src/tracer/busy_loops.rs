@@ -1,8 +1,13 @@
-//! [`BusyLoops`]: lets time pass, repeatably, while a thread of a lone command works until another one tells it to stop.
+//! [`BusyLoops`]: deterministic preemption of loops such as `while !stop { count += 1 }` in a standalone
+//! command.
 //!
-//! Only real time shows that a thread is in such a loop. So a first execution, which does not replay, finds the loops and measures them.
-//! Later ones have a hardware breakpoint in each, at which the threads rest after a fixed number of rounds. The rests add up to a little more
-//! than the measured time. Loops then make few rounds and may seem slow, so such an execution counts only if it ends as the first did.
+//! Such a loop makes no system call, so virtual time stands still and the thread that would set `stop` never
+//! runs. Only real time reveals this. A first, nondeterministic execution therefore finds the loops and
+//! measures their CPU time. Later executions put a hardware breakpoint in each loop, and stall the thread
+//! after a fixed number of iterations, until the stalls add up to a little more than the measured time.
+//!
+//! The loops then complete far fewer iterations, which a program may notice. So a later execution counts only
+//! if it ends as the first did.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,29 +15,37 @@ use std::time::Duration;
 use super::clock::MICROSECOND;
 use crate::BusyLoop;
 
-/// A thread that computes for so long without a call is taken to be in such a loop. Measurements are rounded up to multiples of it.
+/// The CPU time without a system call after which a thread is considered to be in a busy loop. A lower value
+/// would find loops sooner, but mistake more ordinary computations for them. Measurements are rounded up to a
+/// multiple of it.
 pub const MIN_CPU_TIME: Duration = Duration::from_millis(500);
 
-/// Of the four hardware breakpoints, one must stay free for the stalls of a replay.
+/// The maximum number of loops in a program. x86 has four hardware breakpoints, and a replay needs one for
+/// its stalls.
 pub const MAX_LOOPS: usize = 3;
 
-/// Each round costs a stop. With these numbers, a second has about 8,000.
-pub const ROUNDS_PER_REST: u32 = 64;
-const MIN_REST_NS: i64 = 50 * MICROSECOND;
-const REST_GROWTH_DIVISOR: i64 = 16;
+/// The number of iterations between two stalls. Each iteration costs a ptrace stop. With this constant and
+/// the next two, the first virtual second takes about 8,000 stops.
+pub const ITERATIONS_PER_STALL: u32 = 64;
+/// The length of the first stalls, which is short so that a brief loop still interleaves with other threads.
+const MIN_STALL_NS: i64 = 50 * MICROSECOND;
+/// A later stall lasts the total so far divided by this, so the number of stops grows only logarithmically
+/// with time.
+const STALL_GROWTH_DIVISOR: i64 = 16;
 
 pub struct BusyLoops {
     /// See [`Config::busy_loops`](crate::Config::busy_loops).
     known: Option<BTreeMap<String, BusyLoop>>,
-    /// By the position of their program among the costs.
+    /// The loops of the programs that have started, keyed by the program's index in `World::costs`.
     active: BTreeMap<usize, Active>,
     found: BTreeMap<String, BusyLoop>,
 }
 
 struct Active {
     measured: BusyLoop,
-    /// The time during which any thread has rested, and when the last rest ends.
-    rested_ns: i64,
+    /// The total time during which at least one thread was stalled.
+    stalled_ns: i64,
+    /// The true time at which the last stall ends.
     until_ns: i64,
 }
 
@@ -46,29 +59,30 @@ impl BusyLoops {
     }
 
     /// Notes the first start of a program.
-    pub fn add_program(&mut self, name: &str, account: usize) {
+    pub fn add_program(&mut self, name: &str, cost_index: usize) {
         if let Some(measured) = self.known.as_ref().and_then(|known| known.get(name)) {
-            self.active.insert(account, Active { measured: measured.clone(), rested_ns: 0, until_ns: 0 });
+            self.active.insert(cost_index, Active { measured: measured.clone(), stalled_ns: 0, until_ns: 0 });
         }
     }
 
-    /// Returns the addresses of a program's loops, if it has any. The list is empty once its threads have rested enough.
-    pub fn of(&self, account: usize) -> Option<&[u64]> {
-        let Active { measured, rested_ns, .. } = self.active.get(&account)?;
-        let is_spent = Duration::from_nanos(rested_ns.cast_unsigned()) > measured.cpu_time;
+    /// Returns the addresses of a program's loops, if it has any. The list is empty once the stalls exceed
+    /// the measured time.
+    pub fn of(&self, cost_index: usize) -> Option<&[u64]> {
+        let Active { measured, stalled_ns, .. } = self.active.get(&cost_index)?;
+        let is_spent = Duration::from_nanos(stalled_ns.cast_unsigned()) > measured.cpu_time;
         Some(if is_spent { &[] } else { &measured.addresses })
     }
 
-    /// Returns the length of a rest that begins now.
-    pub fn rest(&mut self, account: usize, now_ns: i64) -> i64 {
-        let active = self.active.get_mut(&account).expect("the thread is in a loop");
-        let rest_ns = MIN_REST_NS.max(active.rested_ns / REST_GROWTH_DIVISOR);
-        active.rested_ns += now_ns + rest_ns - active.until_ns.max(now_ns);
-        active.until_ns = now_ns + rest_ns;
-        rest_ns
+    /// Accounts for a stall that begins now, and returns its length in nanoseconds.
+    pub fn stall(&mut self, cost_index: usize, now_ns: i64) -> i64 {
+        let active = self.active.get_mut(&cost_index).expect("the thread is in a loop");
+        let stall_ns = MIN_STALL_NS.max(active.stalled_ns / STALL_GROWTH_DIVISOR);
+        active.stalled_ns += now_ns + stall_ns - active.until_ns.max(now_ns);
+        active.until_ns = now_ns + stall_ns;
+        stall_ns
     }
 
-    /// Notes that a thread has been found in a loop through these addresses, in ascending order.
+    /// Records a loop. `path` holds the addresses of its instructions, in ascending order.
     pub fn note_loop(&mut self, name: &str, path: &[u64]) {
         let Some(&lowest) = path.first() else { return };
         let new = || BusyLoop { addresses: Vec::new(), cpu_time: MIN_CPU_TIME };

@@ -1,4 +1,5 @@
-//! Virtual time. The *true time* counts nanoseconds from the start of the run. Each machine's [`Clock`] derives from it.
+//! Virtual time. The *true time* counts nanoseconds from the start of the run. Each machine's [`Clock`]
+//! derives from it.
 
 pub const MICROSECOND: i64 = 1_000;
 pub const MILLISECOND: i64 = 1_000_000;
@@ -7,8 +8,9 @@ pub const SECOND: i64 = 1_000_000_000;
 /// The resolution of the coarse clocks: a tick of a kernel with `CONFIG_HZ=250`, as Debian's.
 pub const TICK_NS: i64 = 4 * MILLISECOND;
 
-/// Returns the monotonic clock at the start of a run: one to thirteen days, by the seeded fraction of a second in its wall time. Programs
-/// subtract their timeouts from it, and expect a positive result.
+/// Returns the monotonic clock at the start of a run: one to thirteen days, derived from the random
+/// sub-second part of `epoch_ns`. It is large because programs subtract timeouts from it and expect a
+/// positive result.
 pub fn first_uptime_ns(epoch_ns: i64) -> i64 {
     100_000 * SECOND + epoch_ns % SECOND * 999_983
 }
@@ -17,29 +19,30 @@ const MILLION: i128 = 1_000_000;
 
 /// Which clock of a machine is meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scale {
+pub enum ClockKind {
     Monotonic,
     Wall,
 }
 
-impl Scale {
-    /// Returns the scale of a `clockid_t`, or `None` if it measures CPU time or is unknown.
-    pub fn of(clock: i32) -> Option<Scale> {
+impl ClockKind {
+    /// Returns the kind of a `clockid_t`, or `None` if it measures CPU time or is unknown.
+    pub fn of(clock: i32) -> Option<ClockKind> {
         match clock {
-            libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => Some(Scale::Wall),
+            libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => Some(ClockKind::Wall),
             libc::CLOCK_MONOTONIC
             | libc::CLOCK_MONOTONIC_RAW
             | libc::CLOCK_MONOTONIC_COARSE
-            | libc::CLOCK_BOOTTIME => Some(Scale::Monotonic),
+            | libc::CLOCK_BOOTTIME => Some(ClockKind::Monotonic),
             _ => None,
         }
     }
 }
 
-/// A reading of one of a machine's clocks. If the wall clock jumps, a deadline on it moves in true time, as in Linux.
+/// A reading of one of a machine's clocks. If the wall clock jumps, a deadline on it moves in true time, as
+/// in Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
-    pub scale: Scale,
+    pub clock_kind: ClockKind,
     pub at_ns: i64,
 }
 
@@ -71,26 +74,26 @@ impl Clock {
     }
 
     /// Returns the reading at the last tick before the true time `now_ns`.
-    pub fn read_coarse(&self, scale: Scale, now_ns: i64) -> i64 {
-        self.read(scale, now_ns) - self.read(Scale::Monotonic, now_ns) % TICK_NS
+    pub fn read_coarse(&self, clock_kind: ClockKind, now_ns: i64) -> i64 {
+        self.read(clock_kind, now_ns) - self.read(ClockKind::Monotonic, now_ns) % TICK_NS
     }
 
     /// Returns the reading at the true time `now_ns`.
-    pub fn read(&self, scale: Scale, now_ns: i64) -> i64 {
+    pub fn read(&self, clock_kind: ClockKind, now_ns: i64) -> i64 {
         let passed_ns = i128::from(now_ns - self.since_ns) * self.rate_ppm / MILLION;
-        saturated(i128::from(self.origin_ns(scale)) + passed_ns)
+        saturated(i128::from(self.origin_ns(clock_kind)) + passed_ns)
     }
 
     /// Returns the earliest true time at which the clock has reached `deadline`.
     pub fn reaches(&self, deadline: Deadline) -> i64 {
-        let ahead_ns = (i128::from(deadline.at_ns) - i128::from(self.origin_ns(deadline.scale))).max(0);
+        let ahead_ns = (i128::from(deadline.at_ns) - i128::from(self.origin_ns(deadline.clock_kind))).max(0);
         saturated(i128::from(self.since_ns) + (ahead_ns * MILLION + self.rate_ppm - 1) / self.rate_ppm)
     }
 
-    /// Returns the clock with its wall time set to the true one plus `offset_ns`, and with a new drift. Returns `None` if it would stand
-    /// still, run backwards, or show a time before 1970 or beyond an `i64`.
+    /// Returns the clock with its wall time set to the true one plus `offset_ns`, and with a new drift.
+    /// Returns `None` if it would stand still, run backwards, or show a time before 1970 or beyond an `i64`.
     pub fn adjusted(&self, now_ns: i64, offset_ns: i64, drift_ppm: i64) -> Option<Clock> {
-        let monotonic_ns = self.read(Scale::Monotonic, now_ns);
+        let monotonic_ns = self.read(ClockKind::Monotonic, now_ns);
         let wall_ns = (self.epoch_ns + now_ns).checked_add(offset_ns)?;
         let rate_ppm = MILLION + i128::from(drift_ppm);
         let lead_ns = wall_ns.checked_sub(monotonic_ns)?;
@@ -107,10 +110,10 @@ impl Clock {
         self.lead_ns
     }
 
-    fn origin_ns(&self, scale: Scale) -> i64 {
-        match scale {
-            Scale::Monotonic => self.monotonic_ns,
-            Scale::Wall => self.monotonic_ns + self.lead_ns,
+    fn origin_ns(&self, clock_kind: ClockKind) -> i64 {
+        match clock_kind {
+            ClockKind::Monotonic => self.monotonic_ns,
+            ClockKind::Wall => self.monotonic_ns + self.lead_ns,
         }
     }
 }
@@ -128,12 +131,12 @@ mod tests {
         for drift_ppm in [-999_999, -333_333, -1, 0, 7, 2_000_000] {
             let clock =
                 Clock::new(1_900_000_000 * SECOND).adjusted(5 * SECOND, -3 * SECOND, drift_ppm).unwrap();
-            for scale in [Scale::Monotonic, Scale::Wall] {
+            for clock_kind in [ClockKind::Monotonic, ClockKind::Wall] {
                 for ahead_ns in [1, 2, 999, SECOND + 1] {
-                    let at_ns = clock.read(scale, 6 * SECOND) + ahead_ns;
-                    let reached_ns = clock.reaches(Deadline { scale, at_ns });
-                    assert!(clock.read(scale, reached_ns) >= at_ns);
-                    assert!(clock.read(scale, reached_ns - 1) < at_ns);
+                    let at_ns = clock.read(clock_kind, 6 * SECOND) + ahead_ns;
+                    let reached_ns = clock.reaches(Deadline { clock_kind, at_ns });
+                    assert!(clock.read(clock_kind, reached_ns) >= at_ns);
+                    assert!(clock.read(clock_kind, reached_ns - 1) < at_ns);
                 }
             }
         }

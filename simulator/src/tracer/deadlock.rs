@@ -1,4 +1,5 @@
-//! Recognizes that no thread of a lone command can ever run again. No timeout decides that: the supervisor sees what each one waits for.
+//! Deadlock detection for a standalone command. It needs no timeout, because the supervisor knows what each
+//! thread waits for.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use super::world::{Queued, State, Thread, World};
 use crate::Error;
 use crate::error::Doing;
 
-/// If the [watched](crate::control::Request::WatchForDeadlock) threads are in a deadlock, notes their stacks and kills them.
+/// If the [watched](crate::control::Request::WatchForDeadlock) threads are in a deadlock, notes their stacks
+/// and kills them.
 ///
 /// No thread may be ready, no timer set, and nothing under way in the network. O(threads).
 pub fn end_if_found(world: &mut World, stacks: &mut Stacks) -> Result<bool, Error> {
@@ -30,10 +32,10 @@ pub fn end_if_found(world: &mut World, stacks: &mut Stacks) -> Result<bool, Erro
     let processes = BTreeSet::from_iter(watched().map(|(_, thread)| thread.process));
     world.deadlock = watched().map(|(&tid, _)| stacks.of(tid)).collect();
     for process in processes {
-        // An earlier one may have taken this one with it.
+        // The process may already have died with one that was killed earlier.
         if world.processes.contains_key(&process) {
             sys::kill(process, None, libc::SIGKILL).doing("ending a deadlock")?;
-            world.bury(process)?;
+            world.reap_process(process)?;
         }
     }
     Ok(true)
@@ -43,7 +45,8 @@ fn waits_for_ever(thread: &Thread) -> bool {
     matches!(&thread.state, State::Blocked(wait) if wait.deadline.is_none())
 }
 
-/// Returns whether it waits on a futex, or for room to write. Threads that only wait for input do not wait for each other.
+/// Returns whether it waits on a futex, or for room to write. Threads that only wait for input do not wait
+/// for each other.
 fn waits_for_a_thread(thread: &Thread) -> bool {
     let (State::Blocked(wait), Some(call)) = (&thread.state, &thread.call) else { return false };
     matches!(call.futex, Queued::Waiting { .. })

@@ -1,4 +1,4 @@
-//! Prepares a program that has just been executed, and emulates the instructions that would reveal the real machine.
+//! Prepares a program that has just been executed, and emulates the instructions that would reveal the host.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use rand::{Rng as _, RngCore};
 use rustix::io::Errno;
 
-use super::clock::Scale;
+use super::clock::ClockKind;
 use super::layout::{GAP_UNIT_BYTES, Layout};
 use super::memory::Memory;
-use super::race_points::Places;
+use super::race_points::BreakpointSource;
 use super::sys::{self, Breakpoints, CLOCK_PAGE, Event, Readable as _, Registers, Tid, Until};
 use super::vdso::{self, PAGE_BYTES};
 use super::world::{TimerId, Trust, World, identity};
@@ -23,10 +23,12 @@ const PREPARING: &str = "preparing a new program";
 /// The `syscall` instruction.
 const SYSCALL: u64 = 0x050f;
 
-/// The stack starts at a multiple of this, so that the size of the environment does not move it. Linux has mapped twice as much.
+/// The initial stack pointer is rounded down to a multiple of this, so that the size of the environment does
+/// not shift stack addresses. Linux maps 128 KiB of stack at exec, which leaves room for that.
 const STACK_ALIGNMENT: u64 = 64 << 10;
 
-/// Gives a thread that is about to run its first instruction the virtual clocks and seeded random bytes, and lowers its [`Trust`].
+/// Gives a thread that is about to run its first instruction the virtual clocks and seeded random bytes, and
+/// lowers its [`Trust`].
 pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let program = format!("/proc/{tid}/exe");
     let file = identity(&program).doing(PREPARING)?;
@@ -34,23 +36,24 @@ pub fn prepare(world: &mut World, tid: Tid) -> Result<(), Error> {
     let process = world.process_of(tid);
     process.program = file;
     process.is_fork = false;
-    process.places = Places::Unknown;
+    process.breakpoint_source = BreakpointSource::Unknown;
     process.trap_action = None;
-    process.exact_naps = is_go(&program).then_some(0);
+    process.exact_sysmon_sleeps = is_go(&program).then_some(0);
     if !is_controller {
         process.trust = process.trust.min(Trust::Program);
     }
     world.thread(tid).breakpoints = Breakpoints::default();
     world.timers.retain(|id, _| !matches!(*id, TimerId::Posix(process, _) if process == tid));
     world.note_program(program.as_ref());
-    world.open_account(tid, &std::fs::read_link(&program).doing(PREPARING)?);
+    world.charge_to_program(tid, &std::fs::read_link(&program).doing(PREPARING)?);
     let registers = sys::registers(tid).doing(PREPARING)?;
     let code = Memory(tid).word(registers.rip).doing(PREPARING)?;
     let mask = sys::swap_signal_mask(tid, u64::MAX).doing(PREPARING)?;
     sys::poke(tid, registers.rip, SYSCALL).doing(PREPARING)?;
     map_vdso(world, tid, registers)?;
     world.process_of(tid).layout = move_addresses(world, tid, registers)?;
-    // Make `cpuid` fault. Where the processor cannot, only repeating a run shows that a program uses `rdrand`.
+    // Make `cpuid` fault. Where the processor cannot, only repeating a run shows that a program uses
+    // `rdrand`.
     let _ = inject(world, tid, registers, libc::SYS_arch_prctl, [sys::ARCH_SET_CPUID, 0, 0, 0, 0, 0])?;
     sys::poke(tid, registers.rip, code).doing(PREPARING)?;
     sys::swap_signal_mask(tid, mask).doing(PREPARING)?;
@@ -78,7 +81,8 @@ fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Err
     let writable = (libc::PROT_READ | libc::PROT_WRITE) as u64;
     let shared = (libc::MAP_SHARED | libc::MAP_FIXED) as u64;
     call(libc::SYS_mmap, [CLOCK_PAGE, PAGE_BYTES, writable, shared, file, 0])?;
-    // Each program gets its own copy of the code. Through a shared one, a container could run code in every process.
+    // Each program gets its own copy of the code. Through a shared one, a container could run code in every
+    // process.
     let private = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED) as u64;
     call(libc::SYS_mmap, [vdso::ADDRESS, PAGE_BYTES, writable, private, u64::MAX, 0])?;
     Memory(tid).write(vdso::ADDRESS, &vdso::image()).doing(PREPARING)?;
@@ -87,9 +91,10 @@ fn map_vdso(world: &mut World, tid: Tid, registers: Registers) -> Result<(), Err
     call(libc::SYS_close, [file, 0, 0, 0, 0, 0]).map(drop)
 }
 
-/// Moves the heap and all later mappings by seeded distances, so that a pointer does not survive a restart.
+/// Emulates ASLR: shifts the heap and all later mappings by seeded offsets, so that a saved pointer is
+/// invalid after a restart.
 fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<Layout, Error> {
-    // Enough that two starts seldom agree. The gap uses no memory.
+    // These give 4,096 layouts, so two starts seldom get the same one. The gap uses no memory.
     const MAX_HEAP_PAGES: u64 = 256;
     const MAX_GAP_UNITS: u64 = 16;
     let mut random = world.thread(tid).random.for_addresses();
@@ -104,7 +109,8 @@ fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<L
     if Memory(tid).word(limit_at).doing(PREPARING)? != libc::RLIM_INFINITY {
         return Ok(Layout::default());
     }
-    // Some kernels would align a large mapping, and leave room above it. So a single page shows where the gap must end.
+    // Some kernels would align a large mapping, and leave room above it. So a single page shows where the gap
+    // must end.
     let unused = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE) as u64;
     let gap_end = call(libc::SYS_mmap, [0, PAGE_BYTES, 0, unused, u64::MAX, 0])?;
     let gap_bytes = random.random_range(1..=MAX_GAP_UNITS) * GAP_UNIT_BYTES;
@@ -114,8 +120,9 @@ fn move_addresses(world: &mut World, tid: Tid, registers: Registers) -> Result<L
     Ok(Layout { gap_end: mapped_at + gap_bytes, gap_bytes, is_gap_mapped: true })
 }
 
-/// Installs a program's handler of SIGTRAP again, in a thread that is about to receive that signal. The kernel removes the handler
-/// if one of the supervisor's own breakpoints or steps finds the signal blocked or ignored. Returns whether to deliver it.
+/// Installs a program's handler of SIGTRAP again, in a thread that is about to receive that signal. The
+/// kernel removes the handler if one of the supervisor's own breakpoints or steps finds the signal blocked or
+/// ignored. Returns whether to deliver it.
 pub fn restore_trap_handler(world: &mut World, tid: Tid) -> Result<bool, Error> {
     const RESTORING: &str = "restoring a handler of SIGTRAP";
     // The `int3` after the call brings the thread back to a stop at which a signal can be delivered.
@@ -177,7 +184,8 @@ fn rewrite_auxiliary_vector(world: &mut World, tid: Tid, stack: u64) -> rustix::
     let memory = Memory(tid);
     let mut random = [0; 16];
     world.thread(tid).random.bytes.fill_bytes(&mut random);
-    // The vector follows the number of arguments, the arguments and the environment. A null pointer ends each list.
+    // The vector follows the number of arguments, the arguments and the environment. A null pointer ends each
+    // list.
     let mut at = stack + 8 * (memory.word(stack)? + 2);
     while memory.word(at)? != 0 {
         at += 8;
@@ -214,7 +222,7 @@ pub fn emulate_instruction(world: &mut World, tid: Tid) -> rustix::io::Result<Op
     let mut registers = sys::registers(tid)?;
     let Ok(code) = Memory(tid).array::<3>(registers.rip) else { return Ok(None) };
     let now_ns = world.now_ns;
-    let cycles = world.machine_of(tid).clock.read(Scale::Monotonic, now_ns).cast_unsigned();
+    let cycles = world.machine_of(tid).clock.read(ClockKind::Monotonic, now_ns).cast_unsigned();
     let mut trapped = Trapped::Counter;
     match code {
         [0x0f, 0x31, _] => {

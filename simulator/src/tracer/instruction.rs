@@ -1,4 +1,4 @@
-//! Runs a thread one instruction at a time, and recognizes the few kinds of instructions that matter for that.
+//! Single-stepping, and a minimal decoder for the instructions that matter to it.
 
 use super::memory::Memory;
 use super::sys::{self, Event, Registers, Tid, Until};
@@ -12,7 +12,7 @@ const STEPPING: &str = "stepping a thread";
 pub enum Instruction {
     /// It has the prefix `lock`, or is an `xchg` with memory.
     Atomic,
-    /// `pause`, with which a program says that it spins.
+    /// `pause`, the hint for spin loops.
     Pause,
     /// A call, a return or a computed jump.
     FarTransfer,
@@ -30,7 +30,7 @@ impl Instruction {
         match *code {
             [0xf0, ..] => Instruction::Atomic,
             [0xf3, 0x90, ..] => Instruction::Pause,
-            // REX, the size of operands, and `notrack`.
+            // Skip the REX, operand-size and `notrack` prefixes.
             [0x40..=0x4f | 0x66 | 0x3e, ref rest @ ..] => Instruction::decode(rest),
             [0x86 | 0x87, operands, ..] if operands >> 6 != 3 => Instruction::Atomic,
             [0x0f, 0x05, ..] | [0x9c | 0xcc, ..] => Instruction::Unsteppable,
@@ -52,8 +52,8 @@ pub enum Stepped {
     Stopped(Event),
 }
 
-/// Lets a thread execute the instruction at `address`, where it is stopped. If it is in a call, that is completed first. A string
-/// instruction may need many steps.
+/// Lets a thread execute the instruction at `address`, where it is stopped. If it is in a call, that is
+/// completed first. A string instruction may need many steps.
 pub fn step(world: &mut World, tid: Tid, address: u64) -> Result<Stepped, Error> {
     loop {
         sys::resume(tid, Until::Step, 0).doing(STEPPING)?;
@@ -68,7 +68,7 @@ pub fn step(world: &mut World, tid: Tid, address: u64) -> Result<Stepped, Error>
         }
         match sys::signal_information(tid).doing(STEPPING)?[2] {
             libc::TRAP_TRACE => return Ok(Stepped::To(registers)),
-            // The end of the call.
+            // This trap only marks the return from a system call, so step again.
             libc::TRAP_BRKPT => {}
             _ => return Ok(Stepped::Stopped(event)),
         }

@@ -1,4 +1,5 @@
-//! [`Memory`]: typed access to the memory of a stopped thread. A bad address gives `EFAULT`, as it would in the kernel.
+//! [`Memory`]: typed access to the memory of a stopped thread. A bad address gives `EFAULT`, as it would in
+//! the kernel.
 
 use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -193,7 +194,8 @@ impl Memory {
         }
     }
 
-    /// Writes as much of `bytes` as `length` allows, and sets that to their whole length, unless `address` is null.
+    /// Writes as much of `bytes` as `length` allows, and sets that to their whole length, unless `address` is
+    /// null.
     pub fn write_sized(self, address: Address, length: Pointer<u32>, bytes: &[u8]) -> Result<()> {
         if address == 0 {
             return Ok(());

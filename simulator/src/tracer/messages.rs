@@ -1,4 +1,5 @@
-//! [`Messages`]: the kinds of messages that roles send to each other over TCP, and the [traps](Trap) that are armed at them.
+//! [`Messages`]: the kinds of messages that roles send to each other over TCP, and the [traps](Trap) that are
+//! armed at them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -11,8 +12,9 @@ use super::sys::Tid;
 use crate::control::{Trap, TrapAction};
 use crate::message::{Message, kind_of, matches};
 
-/// Bounds the memory if the data looks like words.
-const MOST_KINDS: usize = 10_000;
+/// The number of kinds at which the tables are cleared. It bounds memory if payloads look like words, so that
+/// each message is of a new kind.
+const MAX_KINDS: usize = 10_000;
 
 #[derive(Default)]
 pub struct Messages {
@@ -61,7 +63,7 @@ impl Messages {
             writeln!(File::options().append(true).open(journal)?, "{}", serde_json::to_string(&message)?)?;
         }
         let Some(log) = log else { return Ok(Vec::new()) };
-        if self.seen.len() >= MOST_KINDS {
+        if self.seen.len() >= MAX_KINDS {
             self.seen.clear();
             self.logged_ns.clear();
         }

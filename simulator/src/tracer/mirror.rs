@@ -1,4 +1,5 @@
-//! [`Mirror`]: copies what programs append to some files out of the sandbox, whose file systems vanish if the run is killed.
+//! [`Mirror`]: copies what programs append to some files out of the sandbox, whose file systems vanish if the
+//! run is killed.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -8,18 +9,22 @@ use std::time::{Duration, Instant};
 
 use crate::DIRECTORY;
 
-/// The real time between two copies. A run on real nodes loses as much if it is killed.
+/// The real time between two copies, and so the most output that a killed run loses. A run on real nodes
+/// loses as much.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// See [`Config::referee`](crate::Config::referee).
-pub struct Referee {
+/// See [`Config::online_checker`](crate::Config::online_checker).
+pub struct OnlineChecker {
     questions: File,
     answers: File,
 }
 
-impl Referee {
-    pub fn open([questions, answers]: &[PathBuf; 2]) -> io::Result<Referee> {
-        Ok(Referee { questions: File::options().write(true).open(questions)?, answers: File::open(answers)? })
+impl OnlineChecker {
+    pub fn open([questions, answers]: &[PathBuf; 2]) -> io::Result<OnlineChecker> {
+        Ok(OnlineChecker {
+            questions: File::options().write(true).open(questions)?,
+            answers: File::open(answers)?,
+        })
     }
 }
 
@@ -28,12 +33,12 @@ pub struct Mirror {
     names: Vec<PathBuf>,
     outside: PathBuf,
     last: Instant,
-    referee: Option<Referee>,
+    online_checker: Option<OnlineChecker>,
 }
 
 impl Mirror {
-    pub fn new(names: &[PathBuf], outside: &Path, referee: Option<Referee>) -> Mirror {
-        Mirror { names: names.to_vec(), outside: outside.to_owned(), last: Instant::now(), referee }
+    pub fn new(names: &[PathBuf], outside: &Path, online_checker: Option<OnlineChecker>) -> Mirror {
+        Mirror { names: names.to_vec(), outside: outside.to_owned(), last: Instant::now(), online_checker }
     }
 
     /// Copies what is new, if that is due. Programs cannot tell when it happens.
@@ -45,13 +50,13 @@ impl Mirror {
         self.copy()
     }
 
-    /// Brings the copies up to date, and returns the referee's answer, or 0 if there is no referee.
-    pub fn ask_referee(&mut self) -> io::Result<u8> {
+    /// Brings the copies up to date, and returns the online checker's answer, or 0 if there is no checker.
+    pub fn ask_online_checker(&mut self) -> io::Result<u8> {
         self.copy()?;
         let mut answer = [0];
-        if let Some(referee) = &mut self.referee {
-            referee.questions.write_all(&[0])?;
-            referee.answers.read_exact(&mut answer)?;
+        if let Some(online_checker) = &mut self.online_checker {
+            online_checker.questions.write_all(&[0])?;
+            online_checker.answers.read_exact(&mut answer)?;
         }
         Ok(answer[0])
     }

@@ -3,9 +3,9 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `sys` | all `unsafe` code: ptrace, seccomp, the shared clock page |
-//! | `busy_loops`, `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso` | parts that know no threads |
+//! | `busy_loops`, `clock`, `devices`, `layout`, `memory`, `mirror`, `network`, `processor`, `race_points`, `random`, `sandbox`, `stacks`, `vdso` | independent of `world` |
 //! | `world`, `exec`, `instruction` | threads, processes and machines; the set-up of a new program; single steps |
-//! | `slow_points`, `watchdog`, `deadlock` | where threads stall, and what happens to those that never stop, or never go on |
+//! | `slow_points`, `watchdog`, `deadlock` | delay injection; spin loops; deadlock detection |
 //! | `calls` | the table of system calls, and their emulations |
 //! | `scheduler` | the main loop |
 
@@ -41,14 +41,14 @@ use std::time::{Duration, Instant};
 use crate::error::Doing;
 use crate::{Config, Error, Summary};
 
-pub fn run(config: &Config, visit: impl FnOnce(&Path)) -> Result<Summary, Error> {
+pub fn run(config: &Config, inspector: impl FnOnce(&Path)) -> Result<Summary, Error> {
     let trace = File::create(&config.trace).doing(&format!("creating {}", config.trace.display()))?;
     let started = std::time::SystemTime::now();
     let _claim = sandbox::stay_on_one_cpu().doing("choosing a CPU")?;
     sandbox::run_as_init(
         config,
-        |mirror, await_visit| scheduler::supervise(config, trace, started, mirror, await_visit),
-        visit,
+        |mirror, await_inspection| scheduler::supervise(config, trace, started, mirror, await_inspection),
+        inspector,
     )
 }
 
@@ -57,7 +57,8 @@ pub fn run_untraced(config: &Config) -> Result<(), Error> {
         config,
         |mirror, _| {
             let ended = await_program(config, mirror).doing("running the program");
-            // No tracer holds what is left.
+            // Without a tracer, the remaining processes are still running. Kill them before their files are
+            // copied.
             sandbox::reap_all();
             ended
         },
@@ -66,6 +67,7 @@ pub fn run_untraced(config: &Config) -> Result<(), Error> {
 }
 
 fn await_program(config: &Config, mut mirror: mirror::Mirror) -> std::io::Result<()> {
+    // Trades the delay in noticing an exit or a signal against idle wake-ups.
     const POLL_INTERVAL: Duration = Duration::from_millis(20);
     let mut child = sys::confine(&mut sandbox::first_command(config)?).spawn()?;
     while child.try_wait()?.is_none() {

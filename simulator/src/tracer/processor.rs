@@ -1,7 +1,8 @@
 //! [`Processor`]: what `cpuid` tells programs.
 //!
-//! Libraries choose their code by the model, the caches and the features. So every machine shows the same Intel Haswell (x86-64-v3), less
-//! the features that it really lacks, and less those whose results vary, such as `rdrand`.
+//! Libraries choose their code by the model, the caches and the features. So every machine shows the same
+//! Intel Haswell (x86-64-v3), less the features that it really lacks, and less those whose results vary, such
+//! as `rdrand`.
 
 use super::sys;
 
@@ -11,7 +12,8 @@ type Answer = [u32; 4];
 const LAST_LEAF: u32 = 0xd;
 const EXTENDED: u32 = 0x8000_0000;
 
-/// The features that programs may use: the leaf, the register, and the bit and the name in `/proc/cpuinfo` of each.
+/// The features that programs may use: the leaf, the register, and the bit and the name in `/proc/cpuinfo` of
+/// each.
 #[rustfmt::skip]
 const FEATURES: [(u32, usize, &[(u32, &str)]); 5] = [
     (1, 3, &[(0, "fpu"), (4, "tsc"), (8, "cx8"), (15, "cmov"), (19, "clflush"), (23, "mmx"), (24, "fxsr"), (25, "sse"), (26, "sse2")]),
@@ -22,7 +24,8 @@ const FEATURES: [(u32, usize, &[(u32, &str)]); 5] = [
     (EXTENDED + 1, 3, &[(11, "syscall"), (20, "nx"), (27, "rdtscp"), (29, "lm")]),
 ];
 
-/// Leaf 4: 32 KiB each for data and instructions, 256 KiB at level 2 and 8 MiB at level 3, with lines of 64 bytes.
+/// Leaf 4: 32 KiB each for data and instructions, 256 KiB at level 2 and 8 MiB at level 3, with lines of 64
+/// bytes.
 const CACHES: [Answer; 4] = [
     [0x121, 0x1c0_003f, 63, 0],
     [0x122, 0x1c0_003f, 63, 0],
@@ -40,14 +43,14 @@ pub struct Processor {
 }
 
 impl Processor {
-    /// Reads the real processor. Afterwards `cpuid` faults in this process too, as it does in the tracees. Otherwise the kernel would
-    /// write a register at each switch, which is slow on a virtual machine.
+    /// Reads the real processor. Afterwards `cpuid` faults in this process too, as it does in the tracees.
+    /// Otherwise the kernel would write a register at each switch, which is slow on a virtual machine.
     pub fn take_over() -> Processor {
         let present = FEATURES.map(|(leaf, register, bits)| {
             sys::cpuid(leaf, 0)[register] & bits.iter().map(|(bit, _)| 1 << bit).sum::<u32>()
         });
         let saved_state = (0..32).map(|subleaf| sys::cpuid(LAST_LEAF, subleaf)).collect();
-        // The standard library asks once, for all crates.
+        // Fill the standard library's cache of CPU features before `cpuid` starts to fault.
         std::hint::black_box(is_x86_feature_detected!("avx512f"));
         Processor { present, saved_state, is_hidden: sys::trap_cpuid().is_ok() }
     }

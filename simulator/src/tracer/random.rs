@@ -1,17 +1,18 @@
 //! The random numbers of a thread.
 //!
-//! A decision follows from the seed, the thread, and the occasion, such as the thread's 17th `write`. It does not depend on what other
-//! threads do, or on how many calls of other kinds came before. A small change to a program thus changes few decisions.
+//! A decision follows from the seed, the thread, and the occasion, such as the thread's 17th `write`. It does
+//! not depend on what other threads do, or on how many calls of other kinds came before. A small change to a
+//! program thus changes few decisions.
 
 use std::collections::BTreeMap;
 
 use labrys_seed::{Rng, Seed};
 use rand::RngCore;
 
-/// The few numbers for one occasion. Unlike an [`Rng`], it costs nothing to create.
-pub struct Lots(pub Seed);
+/// A generator for the few random numbers of one decision. Unlike an [`Rng`], it costs nothing to create.
+pub struct CheapRng(pub Seed);
 
-impl RngCore for Lots {
+impl RngCore for CheapRng {
     fn next_u32(&mut self) -> u32 {
         self.next_u64() as u32
     }
@@ -27,14 +28,15 @@ impl RngCore for Lots {
 }
 
 pub struct Streams {
-    /// Derived from the thread's creator, and from how many threads that had created before.
+    /// A stable identity of the thread, derived from its parent's and from its index among that parent's
+    /// children.
     lineage: Seed,
     children: u64,
     own: Seed,
     /// How often it has made each call, by the call's number.
     calls: BTreeMap<u64, u64>,
     /// Decides when the thread runs and when it stalls, until its next call.
-    pub schedule: Lots,
+    pub schedule: CheapRng,
     /// What it gets from `getrandom` and `/dev/urandom`.
     pub bytes: Rng,
 }
@@ -47,7 +49,7 @@ impl Streams {
             children: 0,
             own,
             calls: BTreeMap::new(),
-            schedule: Lots(own),
+            schedule: CheapRng(own),
             bytes: own.fork("bytes").rng(),
         }
     }
@@ -63,29 +65,31 @@ impl Streams {
         self.lineage.fork_index(self.children)
     }
 
-    /// Returns the numbers that place the memory of a program which the thread executes.
-    pub fn for_addresses(&self) -> Lots {
-        Lots(self.own.fork("addresses"))
+    /// Returns the generator for the address space layout of a program that the thread executes.
+    pub fn for_addresses(&self) -> CheapRng {
+        CheapRng(self.own.fork("addresses"))
     }
 
-    /// Starts the schedule's numbers for a call.
+    /// Reseeds `schedule` from the system call's number and how often the thread has made that call.
     pub fn begin_call(&mut self, number: u64) {
         let count = self.calls.entry(number).or_default();
         *count += 1;
-        self.schedule = Lots(self.own.fork_index(number).fork_index(*count));
+        self.schedule = CheapRng(self.own.fork_index(number).fork_index(*count));
     }
 
-    /// Identifies the present stretch of the thread's execution, in which no time passes.
-    pub fn stretch(&self) -> u64 {
+    /// Returns the ID of the thread's current interval: the span of its execution until virtual time next
+    /// advances.
+    pub fn interval_id(&self) -> u64 {
         self.schedule.0.0
     }
 
-    pub fn end_stretch(&mut self) {
+    pub fn end_interval(&mut self) {
         self.schedule.next_u64();
     }
 
-    /// Returns numbers for something that happens between two calls. Drawing them changes no other decision.
-    pub fn beside(&self, occasion: u64) -> Lots {
-        Lots(self.schedule.0.fork_index(occasion))
+    /// Returns an independent generator for a decision between two system calls. Using it changes no other
+    /// decision.
+    pub fn independent(&self, occasion: u64) -> CheapRng {
+        CheapRng(self.schedule.0.fork_index(occasion))
     }
 }

@@ -1,7 +1,8 @@
 //! The namespaces and the file system of a run.
 //!
-//! Programs see the machine's files read-only, and write to file systems in memory that start empty. Process IDs, paths and the order of
-//! directory entries are thus the same in every run. The tracer is PID 1, so the kernel kills everything inside when it ends.
+//! Programs see the machine's files read-only, and write to file systems in memory that start empty. Process
+//! IDs, paths and the order of directory entries are thus the same in every run. The tracer is PID 1, so the
+//! kernel kills everything inside when it ends.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,36 +25,44 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use walkdir::WalkDir;
 
-use super::mirror::{Mirror, Referee};
+use super::mirror::{Mirror, OnlineChecker};
 use super::sys;
 use crate::error::Doing;
 use crate::{Config, DIRECTORY, Error, OUTPUT, places};
 
-/// The directories that are replaced with empty ones. `/sys` describes the real machine.
+/// The directories that are replaced with empty ones. `/sys` describes the host.
 pub const REPLACED: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/dev/shm", "/sys"];
 
-/// What init sends to ask for a visit, and gets back after it. No result begins with it.
-const VISIT: [u8; 1] = [0];
+/// The byte with which init asks its parent to inspect the stopped run. The parent echoes it when done. No
+/// JSON result begins with it.
+const INSPECT: [u8; 1] = [0];
 
-/// Runs `body` as PID 1 of new namespaces, in a copy of the configured directory. `body` may call its function once, which waits while
-/// `visit` runs in this process, with the path of the mount namespace.
+/// Runs `body` as PID 1 of new namespaces, in a copy of the configured directory.
+///
+/// `body` gets a callback that it may call once. The callback blocks while this process runs `inspector` with
+/// the path of the mount namespace.
 pub fn run_as_init<T: Serialize + DeserializeOwned>(
     config: &Config,
     body: impl FnOnce(Mirror, &dyn Fn() -> io::Result<()>) -> Result<T, Error>,
-    visit: impl FnOnce(&Path),
+    inspector: impl FnOnce(&Path),
 ) -> Result<T, Error> {
-    let referee =
-        config.referee.as_ref().map(Referee::open).transpose().doing("opening the pipes of the referee")?;
+    let online_checker = config
+        .online_checker
+        .as_ref()
+        .map(OnlineChecker::open)
+        .transpose()
+        .doing("opening the pipes to the checker")?;
     sys::catch_interrupts().doing("catching signals")?;
     enter_namespaces()
         .doing("creating namespaces (`labrys doctor` checks whether this machine allows them)")?;
     let (mut reader, writer) = UnixStream::pair().doing("creating a socket")?;
     let parent = pidfd_open(getpid(), PidfdFlags::empty()).doing("opening a pidfd")?;
     let init = move || {
-        let await_visit = || (&writer).write_all(&VISIT).and_then(|()| (&writer).read_exact(&mut [0]));
-        let body = |mirror| body(mirror, &await_visit);
-        let result =
-            die_with_parent(&parent).doing("starting").and_then(|()| in_sandbox(config, referee, body));
+        let await_inspection = || (&writer).write_all(&INSPECT).and_then(|()| (&writer).read_exact(&mut [0]));
+        let body = |mirror| body(mirror, &await_inspection);
+        let result = die_with_parent(&parent)
+            .doing("starting")
+            .and_then(|()| in_sandbox(config, online_checker, body));
         // This fails only if the parent is gone.
         let _ = (&writer).write_all(&serde_json::to_vec(&result).expect("the result has no map"));
     };
@@ -69,9 +78,9 @@ pub fn run_as_init<T: Serialize + DeserializeOwned>(
     }
     let mut report = Vec::new();
     (&reader).take(1).read_to_end(&mut report).doing("reading the tracer's result")?;
-    if report == VISIT {
-        visit(Path::new(&format!("/proc/{init}/ns/mnt")));
-        reader.write_all(&std::mem::take(&mut report)).doing("ending the visit")?;
+    if report == INSPECT {
+        inspector(Path::new(&format!("/proc/{init}/ns/mnt")));
+        reader.write_all(&std::mem::take(&mut report)).doing("ending the inspection")?;
     }
     reader.read_to_end(&mut report).doing("reading the tracer's result")?;
     // When init has been reaped, no process of the run is left.
@@ -79,7 +88,8 @@ pub fn run_as_init<T: Serialize + DeserializeOwned>(
     serde_json::from_slice(&report).map_err(|_| format!("it died: {ended:?}")).doing("running the tracer")?
 }
 
-/// Enters all new namespaces but that of mounts. Root gets a user namespace too, so that a run is the same for every user.
+/// Enters all new namespaces but that of mounts. Root gets a user namespace too, so that a run is the same
+/// for every user.
 fn enter_namespaces() -> io::Result<()> {
     let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
     let others = libc::CLONE_NEWPID | libc::CLONE_NEWNET | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS;
@@ -99,7 +109,7 @@ fn die_with_parent(parent: &OwnedFd) -> io::Result<()> {
 
 fn in_sandbox<T>(
     config: &Config,
-    referee: Option<Referee>,
+    online_checker: Option<OnlineChecker>,
     body: impl FnOnce(Mirror) -> Result<T, Error>,
 ) -> Result<T, Error> {
     // This descriptor belongs to the old mount namespace, where the directory stays writable.
@@ -121,14 +131,15 @@ fn in_sandbox<T>(
     mount_file_systems(config).doing("mounting the file systems (Linux 5.12 or later is needed)")?;
     set_limits().doing("setting resource limits")?;
     copy_tree(&outside, Path::new(DIRECTORY)).doing("copying the directory in")?;
-    let result = body(Mirror::new(&config.mirrored, &outside, referee));
-    // What is left is stopped, so no file changes any more.
+    let result = body(Mirror::new(&config.mirrored, &outside, online_checker));
+    // The remaining processes are stopped, so no file changes any more.
     let copied = copy_tree(Path::new(DIRECTORY), &outside).doing("copying the directory out");
     reap_all();
     result.and_then(|summary| copied.map(|()| summary))
 }
 
-/// Kills and reaps what is left. The kernel would do so too, but without adding their CPU time to that of our children.
+/// Kills and reaps the remaining processes. The kernel would do so too, but without adding their CPU time to
+/// `RUSAGE_CHILDREN`.
 pub fn reap_all() {
     assert!(getpid().is_init(), "-1 must mean only the processes of the run");
     if sys::kill(-1, None, libc::SIGKILL).is_ok() {
@@ -155,7 +166,8 @@ fn path_of(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/self/fd/{}/.", file.as_raw_fd()).into()
 }
 
-/// Returns an `O_PATH` descriptor of `path`, as a process with this `root` sees it. Neither links nor `..` lead out of `root`.
+/// Returns an `O_PATH` descriptor of `path`, as a process with this `root` sees it. Neither links nor `..`
+/// lead out of `root`.
 pub fn open_in_root(root: &Path, path: &Path) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(root, flags, Mode::empty())?;
@@ -173,7 +185,7 @@ fn is_replaced(path: &Path) -> bool {
     REPLACED.iter().any(|top| path.starts_with(top))
 }
 
-/// The machine's files that appear in the replaced directories. Each has its real path, by its path inside.
+/// The host files that appear in the replaced directories, as maps from sandbox path to host path.
 #[derive(Default)]
 struct Views {
     mounts: BTreeMap<PathBuf, PathBuf>,
@@ -201,8 +213,8 @@ impl Views {
         views
     }
 
-    /// Adds the content of the ancestors of the user's directory. What the run is not known to need is only linked to, because it may be
-    /// on a file server.
+    /// Adds the entries of the ancestors of the user's directory. An entry that the run is not known to need
+    /// gets a symbolic link instead of a mount, because it may be on a file server.
     fn add_ancestors(&mut self, here: &Path, visible: &[PathBuf]) {
         let checkout = places::checkout(here);
         for (ancestor, fixed) in places::levels(here).skip(1) {
@@ -273,7 +285,8 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
 }
 
-/// A file for Go's cache. Results of tests from before this time do not count, even if a script sets its own `GODEBUG`.
+/// A file for Go's cache. Results of tests from before this time do not count, even if a script sets its own
+/// `GODEBUG`.
 const RERUN_GO_TESTS: (&str, &str) = ("testexpire.txt", "9223372036854775807\n");
 
 /// A file for Gradle's home, which makes it run tests that have passed before.
@@ -294,7 +307,8 @@ fn add_file(lower: &Path, upper: &Path, (name, content): (&str, &str)) -> io::Re
     std::fs::write(file, content)
 }
 
-/// Returns the relative paths of Gradle's homes in the top two levels of a project that uses it, such as `.cache/gradle`.
+/// Returns the relative paths of Gradle's homes in the top two levels of a project that uses it, such as
+/// `.cache/gradle`.
 fn gradle_homes(project: &Path) -> Vec<PathBuf> {
     const BUILD_FILES: [&str; 4] =
         ["build.gradle", "build.gradle.kts", "settings.gradle", "settings.gradle.kts"];
@@ -315,7 +329,7 @@ fn layers_of_cache(number: usize) -> String {
     format!("{}/layers/{number}", places::MOVED)
 }
 
-/// Shows `lower` at `target`. Changes go to `changes` in the directory `layers`.
+/// Mounts an overlay of `lower` at `target`. Its upper directory is `changes` in the directory `layers`.
 fn mount_overlay(lower: &str, layers: &str, target: &Path) -> io::Result<()> {
     let [upper, work] = ["changes", "work"].map(|name| format!("{layers}/{name}"));
     [target, upper.as_ref(), work.as_ref()].iter().try_for_each(std::fs::create_dir_all)?;
@@ -341,7 +355,7 @@ fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
         if name.ancestors().skip(1).any(|parent| Path::new(places::HERE).join(parent).is_symlink()) {
             continue;
         }
-        // To an overlay, this device is a deleted file.
+        // A character device numbered 0:0 is an overlayfs whiteout, which marks the file as deleted.
         let whiteout = Path::new(&upper).join(name);
         std::fs::create_dir_all(whiteout.with_file_name(""))?;
         mknodat(CWD, whiteout, FileType::CharacterDevice, Mode::empty(), 0)?;
@@ -356,6 +370,8 @@ fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
 
 /// Returns the number of processors that programs see. Many size their pools of threads by it.
 pub fn processors(config: &Config) -> u32 {
+    // The counts vary to cover different pool sizes, and are small because each thread adds to the cost of
+    // tracing.
     const COUNTS: [u32; 4] = [1, 2, 2, 4];
     COUNTS[config.seed.fork("processors").rng().random_range(0..COUNTS.len())]
 }
@@ -374,8 +390,9 @@ fn set_limits() -> rustix::io::Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current, maximum: current })
 }
 
-/// Confines this process and its descendants to one CPU, where switching threads is cheapest. Prefers a CPU that no other run has
-/// claimed, and returns the claim: a socket with an abstract name, which disappears with the process.
+/// Confines this process and its descendants to one CPU, where switching threads is cheapest. Prefers a CPU
+/// that no other run has claimed, and returns the claim: a socket with an abstract name, which disappears
+/// with the process.
 pub fn stay_on_one_cpu() -> rustix::io::Result<Option<UnixDatagram>> {
     let (allowed, current) = (sched_getaffinity(None)?, sched_getcpu());
     let claim = |cpu: usize| {
@@ -389,7 +406,8 @@ pub fn stay_on_one_cpu() -> rustix::io::Result<Option<UnixDatagram>> {
     sched_setaffinity(None, &cpus).map(|()| claim)
 }
 
-/// Copies directories, files and symbolic links, in order of name. Sockets and pipes have no content, and are left out.
+/// Copies directories, files and symbolic links, in order of name. Sockets and pipes have no content, and are
+/// left out.
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     for entry in WalkDir::new(from).sort_by_file_name() {
         let entry = entry?;
@@ -398,7 +416,7 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
             std::fs::create_dir_all(&target)?;
             continue;
         }
-        // What is there already is replaced at once: it may be a link, or a mirrored file that must survive a kill.
+        // Replace the target atomically: it may be a link, or a mirrored file that must survive a kill.
         let new = target.with_file_name(".labrys-copying");
         if entry.file_type().is_file() {
             // A container must not leave a setuid program on the machine.

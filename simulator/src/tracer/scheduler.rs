@@ -1,4 +1,7 @@
-//! The main loop: choose a thread, run it until it blocks or is preempted, and let time jump when no thread can run.
+//! The main loop: choose a thread, run it until it blocks or is preempted, and let time jump when no thread
+//! can run.
+//!
+//! A *turn* is one such run of a thread. A *stop* is a ptrace stop, at which the supervisor regains control.
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -10,59 +13,74 @@ use rustix::io::retry_on_intr;
 
 use super::busy_loops::MAX_LOOPS;
 use super::calls::{self, Files};
-use super::clock::{Deadline, MICROSECOND, SECOND, Scale};
+use super::clock::{ClockKind, Deadline, MICROSECOND, SECOND};
 use super::deadlock;
 use super::exec::{self, Trapped};
 use super::instruction::{Stepped, step};
 use super::mirror::Mirror;
-use super::race_points::{Passage, RacePoints};
+use super::race_points::{HitAction, RacePoints};
 use super::sandbox::first_command;
-use super::slow_points::{SlowPoints, Visit};
+use super::slow_points::{Decision, SlowPoints};
 use super::stacks::Stacks;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
 use super::vdso;
 use super::watchdog::{self, Stop, Watchdog};
-use super::world::{Pending, Process, Role, SinceCall, State, Wait, World, before_call};
+use super::world::{CallClass, Pending, Process, SinceCall, State, Wait, World, before_call};
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::{CLOCK_FILE, Config, Error, Summary, trace};
 
-/// The virtual time that a thread takes from one [step](Role::Step) to the next, unless it reads clocks very often. Time moves in whole
-/// multiples of this, so that one more reading, as for a line of a log, changes nothing.
+/// The virtual time from one [visible call](CallClass::Visible) to the next, unless the thread reads clocks
+/// very often. It is of the order of a real system call. Time advances in multiples of it, so that one more
+/// clock read, as for a log line, changes nothing.
 const STOP_NS: i64 = MICROSECOND;
 
-/// A thread that does not wait gets so many stops that take no time, and a line of a log counts as several. It may be in a loop that only
-/// another thread can end.
-const MOST_FREE_STOPS: u32 = 50_000;
+/// The number of stops that take no virtual time between two blocking calls. Further ones are scheduling
+/// points, since the thread may be in a loop that only another can end. A lower limit would end such loops
+/// sooner, but let long searches for files affect the schedule.
+const MAX_FREE_STOPS: u32 = 50_000;
+/// The weight of a log line against that limit, so that a loop yields after writing 1,000 lines.
 const STOPS_PER_LOG_LINE: u32 = 50;
 
-/// While some thread is always busy, a stop takes [`STOP_NS`] longer after each so many. A loop that never ends then lets time pass, and
-/// the others time out.
+/// While the threads are never all blocked, a stop takes another [`STOP_NS`] longer after each this many
+/// stops. An endless loop thus speeds up time until other threads' timeouts expire. A lower value would get
+/// there with less CPU time, but also slow down ordinary bursts of work.
 const STOPS_PER_SLOWDOWN: i64 = 10_000;
 
-/// A thread loses its breakpoints after so many hits, until its next call.
-const MOST_HITS_PER_CALL: u32 = 32;
+/// The number of hits after which a thread's hardware breakpoints are disabled until its next system call. It
+/// bounds the stops that a breakpoint in a hot loop costs.
+const MAX_HITS_PER_CALL: u32 = 32;
 
-/// If no thread runs for so long, and only the network has timers, the threads wait for ever.
-const LONGEST_SILENCE_NS: i64 = 86_400 * SECOND;
+/// If no thread runs for this long and only network timers remain, the run is deadlocked: keepalive probes
+/// alone would go on for ever. A day is well beyond TCP's default timeouts.
+const MAX_SILENCE_NS: i64 = 86_400 * SECOND;
 
-/// How far a thread can advance time by reading clocks, before it has to stop.
+/// How far a thread can advance time through the vDSO before it must make a real system call. A read takes 50
+/// ns, so a loop that polls the clock stops once in 1,000 reads.
 const SLICE_NS: i64 = 50 * MICROSECOND;
 
-/// After SIGTERM a thread of a node stops after a few readings, and they take this long. It may be in a loop until another thread exits.
-const LAST_READINGS_NS: i64 = 2 * MICROSECOND;
-const LAST_SLICE_NS: i64 = 500 * MICROSECOND;
+/// Replaces [`SLICE_NS`] for a node after SIGTERM. Some programs, such as MinIO, poll the clock until another
+/// thread exits, which would take long to simulate.
+const SHUTDOWN_SLICE_NS: i64 = 2 * MICROSECOND;
+/// The virtual time charged for using up that shorter slice, so that time passes 250 times faster in such a
+/// loop.
+const SHUTDOWN_SLICE_COST_NS: i64 = 500 * MICROSECOND;
 
-/// A thread is preempted at one call in so many.
+/// A thread is preempted at a visible call with probability 1/n. This trades fine interleavings against long
+/// uninterrupted sequences of calls; a race can need either.
 const PREEMPT_ONE_IN: u32 = 16;
 
-/// One preemption in so many is a stall of up to 2 to the power of [`STALL_BITS`] microseconds, as on a busy machine. Computing takes next
-/// to no virtual time, so a message would otherwise never overtake a thread. Nodes also have [`SlowPoints`].
+/// A preemption becomes a stall with probability 1/n, as on a busy machine. Computing takes almost no virtual
+/// time, so a message would otherwise never overtake a thread. These stalls are rare because they slow down
+/// every program; nodes get more frequent ones from [`SlowPoints`].
 const STALL_ONE_IN: u32 = 64;
+/// Such a stall lasts 2ⁿ µs, for n from 5 up to this. That is 32 µs to 8 ms, which spans the default
+/// latencies of links and syncs.
 const STALL_BITS: u32 = 13;
 
-/// Blocked threads are examined after one turn in so many, and whenever no thread is ready.
-const EXAMINE_ONE_IN: u32 = 4;
+/// Blocked threads are polled after a turn with probability 1/n, and whenever no thread is ready. This trades
+/// prompt wake-ups against the cost of polling every descriptor.
+const POLL_ONE_IN: u32 = 4;
 
 const TRACING: &str = "tracing a thread";
 
@@ -78,20 +96,22 @@ struct Scheduler {
     stalled_until_ns: i64,
     /// The true time of the last turn.
     last_turn_ns: i64,
-    /// How far the running thread has advanced its clock by reading it since time last passed, and the true time that this amounts to.
+    /// How far the running thread has advanced its clock through the vDSO since the last
+    /// [`Scheduler::pass_time`].
     read_ns: i64,
+    /// The true time that corresponds to its last clock read.
     reached_ns: i64,
     calls: u64,
 }
 
-/// Starts the program and runs it to its end. The calling process must be PID 1 of the sandbox, whose set-up began at `started`.
-/// `await_visit` is called if the run stops for an inspection.
+/// Starts the program and runs it to its end. The calling process must be PID 1 of the sandbox, whose set-up
+/// began at `started`. `await_inspection` is called if the run stops for an inspection.
 pub fn supervise(
     config: &Config,
     trace: File,
     started: SystemTime,
     mirror: Mirror,
-    await_visit: &dyn Fn() -> std::io::Result<()>,
+    await_inspection: &dyn Fn() -> std::io::Result<()>,
 ) -> Result<Summary, Error> {
     std::fs::write(CLOCK_FILE, [0; vdso::PAGE_BYTES as usize]).doing("creating the clock page")?;
     let clock = File::options().read(true).write(true).open(CLOCK_FILE).doing("opening the clock page")?;
@@ -117,7 +137,7 @@ pub fn supervise(
         reached_ns: 0,
         calls: 0,
     };
-    let exit_code = scheduler.run(await_visit);
+    let exit_code = scheduler.run(await_inspection);
     scheduler.world.devices.stop();
     let digest = scheduler.world.trace.finish().doing("writing the trace")?;
     let elapsed = Duration::from_nanos(scheduler.world.now_ns.cast_unsigned());
@@ -143,7 +163,7 @@ pub fn supervise(
 
 fn vary_process_ids(config: &Config) {
     let last: u32 = config.seed.fork("process IDs").rng().random_range(1..2_000);
-    // A kernel that was built without checkpoints has no such file, and begins with 2.
+    // Without `CONFIG_CHECKPOINT_RESTORE` there is no such file, and IDs start at 2.
     let _ = std::fs::write("/proc/sys/kernel/ns_last_pid", last.to_string());
 }
 
@@ -157,8 +177,8 @@ fn rounded_up(time_ns: i64) -> i64 {
 
 impl Scheduler {
     /// Returns the exit code of the first process.
-    fn run(&mut self, await_visit: &dyn Fn() -> std::io::Result<()>) -> Result<u8, Error> {
-        let mut must_examine = false;
+    fn run(&mut self, await_inspection: &dyn Fn() -> std::io::Result<()>) -> Result<u8, Error> {
+        let mut must_poll = false;
         loop {
             let first = self.world.first;
             if let Some(&code) = self.world.exit_codes.get(&first) {
@@ -167,15 +187,15 @@ impl Scheduler {
             let now = self.world.since_origin();
             if self.world.probes.stop_at.is_some_and(|at| now >= Some(at)) {
                 self.world.release_all().doing("releasing the threads")?;
-                await_visit().doing("waiting for the end of the visit")?;
+                await_inspection().doing("waiting for the inspection to end")?;
                 return Ok(128 + libc::SIGKILL as u8);
             }
             if let Some(branch) = self.world.probes.branch.take_if(|branch| now >= Some(branch.at)) {
                 self.world.follow(branch);
             }
             self.watchdog.check_interrupt(&mut self.world)?;
-            if self.world.ready.is_empty() || must_examine {
-                let next_ns = self.examine()?;
+            if self.world.ready.is_empty() || must_poll {
+                let next_ns = self.poll_blocked()?;
                 if self.world.ready.is_empty() {
                     if self.world.now_ns >= self.stalled_until_ns {
                         self.busy_stops = 0;
@@ -187,10 +207,10 @@ impl Scheduler {
             let tid = self.choose();
             let thread = self.world.thread(tid);
             thread.rank = thread.random.schedule.random();
-            must_examine = thread.random.schedule.random_ratio(1, EXAMINE_ONE_IN);
+            must_poll = thread.random.schedule.random_ratio(1, POLL_ONE_IN);
             self.last_turn_ns = self.world.now_ns;
             self.world.machine_of(tid).changes += 1;
-            let account = self.world.process_of(tid).account;
+            let cost_index = self.world.process_of(tid).cost_index;
             let began = Instant::now();
             self.world.mirror.update(began).doing("copying files out")?;
             self.turn(tid)?;
@@ -198,7 +218,7 @@ impl Scheduler {
             if self.read_ns > 0 {
                 self.pass_time(tid);
             }
-            self.world.costs[account].1.time += began.elapsed();
+            self.world.costs[cost_index].1.time += began.elapsed();
         }
     }
 
@@ -210,10 +230,11 @@ impl Scheduler {
         ready.swap_remove(first.or_else(least).expect("a thread is ready"))
     }
 
-    /// Delivers segments, fires timers, and wakes the threads that can go on. Returns when something will next happen by itself.
+    /// Delivers segments, fires timers, and wakes the threads that can go on. Returns when something will
+    /// next happen by itself.
     ///
     /// O(threads + descriptors waited for).
-    fn examine(&mut self) -> Result<Option<i64>, Error> {
+    fn poll_blocked(&mut self) -> Result<Option<i64>, Error> {
         let world = &mut self.world;
         let arrival_ns = retry_on_intr(|| world.network.advance(world.now_ns)).doing("moving segments")?;
         let expiry_ns = calls::fire_timers(world);
@@ -256,7 +277,7 @@ impl Scheduler {
         }
         // A timeout of centuries is a way to wait for ever.
         let arrival_ns = arrival_ns.filter(|at_ns| {
-            at_ns - self.last_turn_ns < LONGEST_SILENCE_NS || timeout_ns < i64::MAX / 4 || expiry_ns.is_some()
+            at_ns - self.last_turn_ns < MAX_SILENCE_NS || timeout_ns < i64::MAX / 4 || expiry_ns.is_some()
         });
         let next_ns = [arrival_ns, expiry_ns, Some(timeout_ns)].into_iter().flatten().min();
         Ok(next_ns.filter(|&at_ns| at_ns < i64::MAX / 4))
@@ -274,7 +295,7 @@ impl Scheduler {
             let held_until_ns = self.world.page.take_hold_ns();
             if held_until_ns > self.world.now_ns {
                 self.world.thread(tid).state = State::Held(held_until_ns);
-                self.world.end_naps(tid);
+                self.world.wake_sysmon(tid);
                 return Ok(());
             }
             if self.world.process_of(tid).is_stopped {
@@ -282,8 +303,8 @@ impl Scheduler {
             }
             let event = match self.resume(tid, std::mem::take(&mut signal))? {
                 Stop::Event(event) => event,
-                Stop::Rest(rest_ns) => {
-                    self.stall(tid, rest_ns);
+                Stop::Stall(stall_ns) => {
+                    self.stall(tid, stall_ns);
                     return Ok(());
                 }
             };
@@ -303,14 +324,15 @@ impl Scheduler {
                     let child = sys::event_message(tid).doing(TRACING)?;
                     self.world.adopt(tid, child)?;
                     self.slow_points.at_new_thread(&mut self.world, child);
-                    self.world.thread(child).survey = self.slow_points.first_survey(&self.world, child);
+                    self.world.thread(child).single_step_limit =
+                        self.slow_points.initial_single_step_limit(&self.world, child);
                     if is_vfork {
                         self.world.thread(tid).state = State::Vforked(child);
                         return Ok(());
                     }
                 }
                 Event::Executed => {
-                    // The rest of the turn belongs to another account.
+                    // End the turn, so that further costs are charged to the new program.
                     self.pass_time(tid);
                     let process = self.after_exec(tid)?;
                     self.world.urgent.push_front(process);
@@ -326,7 +348,7 @@ impl Scheduler {
                     self.pass_time(tid);
                     self.world.page.take_hold_ns();
                     let process = self.world.thread(tid).process;
-                    return self.world.bury(process);
+                    return self.world.reap_process(process);
                 }
                 Event::Boundary => return Err("it stopped at the boundary of a call").doing(TRACING),
             }
@@ -337,48 +359,52 @@ impl Scheduler {
     fn at_call(&mut self, tid: Tid) -> Result<bool, Error> {
         let registers = sys::registers(tid).doing(TRACING)?;
         self.calls += 1;
-        let role = calls::role_of(&mut self.world, &mut self.files, tid, registers);
-        if role == Role::Step
+        let class = calls::class_of(&mut self.world, &mut self.files, tid, registers);
+        if class == CallClass::Visible
             && let Some(stall_ns) = self.slow_points.overdue(&self.world, tid)
         {
             self.stall(tid, stall_ns);
             return sys::set_registers(tid, before_call(registers)).doing(TRACING).map(|()| false);
         }
-        self.world.thread(tid).call = Some(Pending::new(registers, role));
-        let stall_ns = match role {
-            Role::Aside if self.is_free(tid, 1) => None,
-            Role::LogLine(words) if self.is_free(tid, STOPS_PER_LOG_LINE) => {
+        self.world.thread(tid).call = Some(Pending::new(registers, class));
+        let stall_ns = match class {
+            CallClass::Invisible if self.is_free(tid, 1) => None,
+            CallClass::LogLine(words) if self.is_free(tid, STOPS_PER_LOG_LINE) => {
                 self.slow_points.at_log_line(&mut self.world, tid, words)
             }
-            Role::Step | Role::Aside | Role::LogLine(_) => return Ok(self.at_step(tid, &registers)),
+            CallClass::Visible | CallClass::Invisible | CallClass::LogLine(_) => {
+                return Ok(self.at_visible_call(tid, &registers));
+            }
         };
-        let survey = self.world.thread(tid).since_call.survey.take();
-        Ok(self.apply(tid, Visit { stall_ns, survey }))
+        let single_step_limit = self.world.thread(tid).since_call.single_step_limit.take();
+        Ok(self.apply(tid, Decision { stall_ns, single_step_limit }))
     }
 
-    /// Returns whether a stop of this weight may still take no time.
+    /// Charges `weight` to the thread's allowance of stops that take no virtual time. Returns whether it is
+    /// still within that.
     fn is_free(&mut self, tid: Tid, weight: u32) -> bool {
         let thread = self.world.thread(tid);
         thread.free_stops = thread.free_stops.saturating_add(weight);
-        thread.free_stops <= MOST_FREE_STOPS
+        thread.free_stops <= MAX_FREE_STOPS
     }
 
-    /// Returns whether a thread keeps its turn at a [step](Role::Step).
-    fn at_step(&mut self, tid: Tid, registers: &Registers) -> bool {
+    /// Advances time at a [visible call](CallClass::Visible), and may preempt or stall the thread. Returns
+    /// whether it keeps its turn.
+    fn at_visible_call(&mut self, tid: Tid, registers: &Registers) -> bool {
         self.pass_time(tid);
         self.world.thread(tid).random.begin_call(registers.orig_rax);
-        let visit = self.slow_points.at_call(&mut self.world, tid, registers);
+        let decision = self.slow_points.at_call(&mut self.world, tid, registers);
         let thread = self.world.thread(tid);
         thread.since_call = SinceCall::default();
         let random = &mut thread.random.schedule;
         let is_preempted = random.random_ratio(1, PREEMPT_ONE_IN);
-        let mut stall_ns = visit.stall_ns;
+        let mut stall_ns = decision.stall_ns;
         if is_preempted && random.random_ratio(1, STALL_ONE_IN) {
             stall_ns = Some(MICROSECOND << random.random_range(5..=STALL_BITS));
         } else if is_preempted && stall_ns.is_none() {
             self.world.ready.push(tid);
         }
-        self.apply(tid, Visit { stall_ns, ..visit }) && !is_preempted
+        self.apply(tid, Decision { stall_ns, ..decision }) && !is_preempted
     }
 
     /// Returns whether a thread that has hit a breakpoint keeps its turn.
@@ -386,44 +412,45 @@ impl Scheduler {
         let registers = sys::registers(tid).doing(TRACING)?;
         if !self.watchdog.spin_points(self.world.process_of(tid)).contains(&registers.rip) {
             self.world.thread(tid).since_call.hits += 1;
-            let visit = self.slow_points.at_breakpoint(&mut self.world, tid, &registers);
-            return Ok(self.apply(tid, visit));
+            let decision = self.slow_points.at_breakpoint(&mut self.world, tid, &registers);
+            return Ok(self.apply(tid, decision));
         }
         let stall_ns = self.watchdog.at_spin_point(&mut self.world, tid, &registers);
         self.world.thread(tid).since_call.spin_hits += u32::from(stall_ns.is_none());
-        Ok(self.apply(tid, Visit { stall_ns, survey: None }))
+        Ok(self.apply(tid, Decision { stall_ns, single_step_limit: None }))
     }
 
-    /// Returns whether the thread can go on.
-    fn apply(&mut self, tid: Tid, visit: Visit) -> bool {
-        self.world.thread(tid).survey = visit.survey;
-        visit.stall_ns.inspect(|&stall_ns| self.stall(tid, stall_ns)).is_none()
+    /// Applies a decision to a thread. Returns `false` if it stalls.
+    fn apply(&mut self, tid: Tid, decision: Decision) -> bool {
+        self.world.thread(tid).single_step_limit = decision.single_step_limit;
+        decision.stall_ns.inspect(|&stall_ns| self.stall(tid, stall_ns)).is_none()
     }
 
-    /// Makes a thread wait. A signal ends that early.
+    /// Stalls a thread for `stall_ns` of virtual time. A signal ends the stall early.
     fn stall(&mut self, tid: Tid, stall_ns: i64) {
         self.pass_time(tid);
-        self.world.end_naps(tid);
+        self.world.wake_sysmon(tid);
         calls::record_stall(&mut self.world, &mut self.stacks, tid, stall_ns);
         let until_ns = self.world.now_ns + stall_ns;
         self.stalled_until_ns = self.stalled_until_ns.max(until_ns);
-        let at_ns = self.world.machine_of(tid).clock.read(Scale::Monotonic, until_ns);
-        let deadline = Some(Deadline { scale: Scale::Monotonic, at_ns });
+        let at_ns = self.world.machine_of(tid).clock.read(ClockKind::Monotonic, until_ns);
+        let deadline = Some(Deadline { clock_kind: ClockKind::Monotonic, at_ns });
         self.world.thread(tid).state = State::Blocked(Wait { deadline, ..Wait::default() });
     }
 
-    /// Gives a thread the breakpoints in its program's spin loops and busy loops, and slow points in the remaining slots.
+    /// Assigns a thread's four hardware breakpoints: first to spin loops and busy loops, and the remaining
+    /// ones to slow points.
     fn set_breakpoints(&mut self, tid: Tid) {
         let spin_points = self.watchdog.spin_points(self.world.process_of(tid));
         let mut wanted = Breakpoints::default();
-        if self.world.thread(tid).since_call.hits < MOST_HITS_PER_CALL {
+        if self.world.thread(tid).since_call.hits < MAX_HITS_PER_CALL {
             wanted = self
                 .slow_points
                 .breakpoints(&self.world, tid)
                 .map(|address| if spin_points.contains(&address) { 0 } else { address });
             wanted[..spin_points.len()].fill(0);
         }
-        if self.world.thread(tid).since_call.spin_hits < MOST_HITS_PER_CALL {
+        if self.world.thread(tid).since_call.spin_hits < MAX_HITS_PER_CALL {
             wanted[..spin_points.len()].copy_from_slice(&spin_points);
         }
         for (slot, address) in wanted[..MAX_LOOPS].iter_mut().rev().zip(self.busy_loops(tid)) {
@@ -439,21 +466,22 @@ impl Scheduler {
     fn resume(&mut self, tid: Tid, signal: i32) -> Result<Stop, Error> {
         self.set_breakpoints(tid);
         let (before_ns, clock) = (self.world.now_ns, self.world.machine_of(tid).clock);
-        let monotonic_ns = clock.read(Scale::Monotonic, before_ns);
-        let is_ending = self.world.is_on_node(tid) && self.world.process_of(tid).is_asked_to_end;
-        let limit_ns = monotonic_ns + if is_ending { LAST_READINGS_NS } else { SLICE_NS };
+        let monotonic_ns = clock.read(ClockKind::Monotonic, before_ns);
+        let is_ending = self.world.is_on_node(tid) && self.world.process_of(tid).has_received_sigterm;
+        let limit_ns = monotonic_ns + if is_ending { SHUTDOWN_SLICE_NS } else { SLICE_NS };
         self.world.page.set_now(before_ns);
         self.world.page.set(monotonic_ns + self.read_ns, clock.lead_ns(), limit_ns);
         let stop = self.next_stop(tid, signal)?;
         self.files.settle_creation();
-        self.files.stamps.settle(clock.read(Scale::Wall, before_ns));
-        // Programs can write to the page.
+        self.files.stamps.settle(clock.read(ClockKind::Wall, before_ns));
+        // Programs can write to the clock page, so its value cannot be trusted.
         let at_ns = self.world.page.monotonic_ns().clamp(monotonic_ns, limit_ns);
         self.read_ns = at_ns - monotonic_ns;
-        let at_ns = if is_ending && at_ns == limit_ns { monotonic_ns + LAST_SLICE_NS } else { at_ns };
-        self.reached_ns = clock.reaches(Deadline { scale: Scale::Monotonic, at_ns });
-        let account = self.world.process_of(tid).account;
-        self.world.costs[account].1.stops += 1;
+        let at_ns =
+            if is_ending && at_ns == limit_ns { monotonic_ns + SHUTDOWN_SLICE_COST_NS } else { at_ns };
+        self.reached_ns = clock.reaches(Deadline { clock_kind: ClockKind::Monotonic, at_ns });
+        let cost_index = self.world.process_of(tid).cost_index;
+        self.world.costs[cost_index].1.stops += 1;
         Ok(stop)
     }
 
@@ -466,14 +494,15 @@ impl Scheduler {
         self.world.now_ns += passed_ns;
         if self.world.threads.contains_key(&tid) {
             self.world.process_of(tid).cpu_ns += passed_ns;
-            self.world.thread(tid).random.end_stretch();
+            self.world.thread(tid).random.end_interval();
         }
     }
 
-    /// Lets a thread run to its next stop. On the way it notes the result of its call, which takes no virtual time.
+    /// Lets a thread run to its next stop. On the way it notes the result of its call, which takes no virtual
+    /// time.
     fn next_stop(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
         let thread = self.world.thread(tid);
-        let survey = thread.survey.take();
+        let single_step_limit = thread.single_step_limit.take();
         let record = thread.passed.take();
         let effect = thread.effect.take_if(|(_, result)| result.is_none());
         if record.is_some() || effect.is_some() {
@@ -492,16 +521,17 @@ impl Scheduler {
                 self.world.trace.append(trace::Record { result, ..record }).doing("writing the trace")?;
             }
         }
-        let surveyed = survey.map(|patience| self.slow_points.survey(&mut self.world, tid, patience));
-        let stop = if let Some(event) = surveyed.transpose()?.flatten() {
+        let stepped =
+            single_step_limit.map(|limit| self.slow_points.single_step(&mut self.world, tid, limit));
+        let stop = if let Some(event) = stepped.transpose()?.flatten() {
             Stop::Event(event)
         } else {
-            if survey.is_some() && self.world.is_slow_from_the_start {
+            if single_step_limit.is_some() && self.world.is_standalone_command {
                 self.set_breakpoints(tid);
             }
             self.run_past_race_points(tid, signal)?
         };
-        // A device holds a thread by a signal.
+        // SIGSTOP may mean that a device is delaying the call, which then has not returned yet.
         let may_be_held = matches!(stop, Stop::Event(Event::Signal(libc::SIGSTOP)));
         if !may_be_held && let Some((effect, result)) = self.world.thread(tid).effect.take() {
             let result = self.world.time_of_effect().zip(result);
@@ -512,7 +542,8 @@ impl Scheduler {
         Ok(stop)
     }
 
-    /// Resumes a thread until it stops for another reason than a race point or a busy loop, or has to wait there.
+    /// Resumes a thread until it stops for another reason than a race point or a busy loop, or has to wait
+    /// there.
     fn run_past_race_points(&mut self, tid: Tid, mut signal: i32) -> Result<Stop, Error> {
         loop {
             sys::resume(tid, Until::Event, std::mem::take(&mut signal)).doing(TRACING)?;
@@ -535,18 +566,19 @@ impl Scheduler {
     }
 
     fn busy_loops(&mut self, tid: Tid) -> Vec<u64> {
-        let Process { account, layout, has_had_threads, .. } = *self.world.process_of(tid);
-        let addresses = if has_had_threads { self.world.busy_loops.of(account) } else { None };
+        let Process { cost_index, layout, has_had_threads, .. } = *self.world.process_of(tid);
+        let addresses = if has_had_threads { self.world.busy_loops.of(cost_index) } else { None };
         addresses.into_iter().flatten().take(MAX_LOOPS).map(|&address| layout.with_gap(address)).collect()
     }
 
-    /// Decides about a thread that has executed `int3`. Returns `None` if it can go on.
+    /// Handles a thread that has executed `int3`. Returns `None` if it can continue.
     fn at_race_point(&mut self, tid: Tid, registers: Registers) -> Result<Option<Stop>, Error> {
         let own_trap = Ok(Some(Stop::Event(Event::Signal(libc::SIGTRAP))));
-        let Some(points) = self.world.process_of(tid).places.race_points() else { return own_trap };
-        let (address, random) = (registers.rip.wrapping_sub(1), self.world.thread(tid).random.beside(0));
-        let Some(passage) =
-            points.borrow_mut().hit(tid, address, self.world.now_ns, random).doing(TRACING)?
+        let Some(points) = self.world.process_of(tid).breakpoint_source.race_points() else {
+            return own_trap;
+        };
+        let (address, random) = (registers.rip.wrapping_sub(1), self.world.thread(tid).random.independent(0));
+        let Some(action) = points.borrow_mut().hit(tid, address, self.world.now_ns, random).doing(TRACING)?
         else {
             if RacePoints::may_be_copy(tid, address) {
                 return Err(Error::CopiedCode { thread: self.world.describe(tid) });
@@ -554,15 +586,15 @@ impl Scheduler {
             return own_trap;
         };
         sys::set_registers(tid, Registers { rip: address, ..registers }).doing(TRACING)?;
-        Ok(match passage {
-            Passage::Free => None,
-            Passage::Stall(stall_ns) => Some(Stop::Rest(stall_ns)),
-            Passage::MayStall { code } => {
-                self.slow_points.at_race_point(&mut self.world, tid, address, code).map(Stop::Rest)
+        Ok(match action {
+            HitAction::Continue => None,
+            HitAction::Stall(stall_ns) => Some(Stop::Stall(stall_ns)),
+            HitAction::MayStall { code } => {
+                self.slow_points.at_race_point(&mut self.world, tid, address, code).map(Stop::Stall)
             }
-            // The step would only hit the other breakpoint.
-            Passage::Step if self.world.thread(tid).breakpoints.contains(&address) => None,
-            Passage::Step => {
+            // A single step would only hit the hardware breakpoint at the same address.
+            HitAction::Step if self.world.thread(tid).breakpoints.contains(&address) => None,
+            HitAction::Step => {
                 let stepped = step(&mut self.world, tid, address)?;
                 points.borrow_mut().patches.set(tid, address);
                 match stepped {
@@ -573,7 +605,8 @@ impl Scheduler {
         })
     }
 
-    /// Prepares the new program. The process's other threads are gone, and this one now has the ID of the process, which is returned.
+    /// Prepares the new program. The process's other threads are gone, and this one now has the ID of the
+    /// process, which is returned.
     fn after_exec(&mut self, tid: Tid) -> Result<Tid, Error> {
         let world = &mut self.world;
         let thread = world.threads.remove(&tid).expect("it has just run");
@@ -604,7 +637,7 @@ impl Scheduler {
             return Ok(0);
         }
         if signal == libc::SIGCHLD {
-            // The child's CPU times.
+            // Clear the child's real CPU times.
             information[8..12].fill(0);
             sys::set_signal_information(tid, information)?;
         }

@@ -1,4 +1,5 @@
-//! [`Stacks`]: where a stopped thread is, as functions and lines. It only reads the thread's memory and the files of its program.
+//! [`Stacks`]: unwinds and symbolizes the stack of a stopped thread. It only reads the thread's memory and
+//! the files of its program.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -20,9 +21,12 @@ use super::sandbox::open_in_root;
 use super::sys::{self, Tid};
 use crate::probe::Frame;
 
-const MOST_FRAMES: usize = 16;
+/// The maximum depth of unwinding. It trades reaching the user's code beneath library frames against the time
+/// for each recorded stall.
+const MAX_FRAMES: usize = 16;
 
-/// The executables and libraries that have been read, by their device, inode and path. `None` for one that cannot be read.
+/// The executables and libraries that have been read, by their device, inode and path. `None` for one that
+/// cannot be read.
 #[derive(Default)]
 pub struct Stacks(BTreeMap<String, Option<Module>>);
 
@@ -36,7 +40,7 @@ impl Stacks {
         };
         let (mut address, mut rsp, mut rbp) = (registers.rip, registers.rsp, registers.rbp);
         let mut frames = Vec::new();
-        for _ in 0..MOST_FRAMES {
+        for _ in 0..MAX_FRAMES {
             let (found, layout) = self.look_up(tid, &maps, address).unwrap_or((Vec::new(), FRAME_POINTER));
             frames.extend(found);
             rsp = if layout.is_from_rbp { rbp } else { rsp }.wrapping_add_signed(layout.size);
@@ -51,7 +55,8 @@ impl Stacks {
         frames
     }
 
-    /// Returns `None` for generated code. `maps` has the format of proc_pid_maps(5).
+    /// Returns the frames and the unwind rule at `address`, or `None` for generated code. `maps` has the
+    /// format of proc_pid_maps(5).
     fn look_up(&mut self, tid: Tid, maps: &str, address: u64) -> Option<(Vec<Frame>, Layout)> {
         let hex = |text| u64::from_str_radix(text, 16).ok();
         let (file, offset) = maps.lines().find_map(|line| {
@@ -70,8 +75,8 @@ impl Stacks {
     }
 }
 
-/// Opens the regular file at `path` in the root directory that the link `root` leads to. A container may have replaced its program with a
-/// pipe, or with a link to a file of this machine.
+/// Opens the regular file at `path` in the root directory that the link `root` leads to. A container may have
+/// replaced its program with a pipe, or with a link to a file of this machine.
 fn open_program(root: &Path, path: &Path) -> Option<File> {
     // After chroot(2), the kernel still reports the whole path.
     let inside = path.strip_prefix(root.read_link().ok()?).unwrap_or(path);
@@ -92,11 +97,11 @@ struct Layout {
     saved_rbp: Option<i64>,
 }
 
-/// What code without tables for unwinding is assumed to use.
+/// The fallback for code without unwind tables: assume a frame pointer.
 const FRAME_POINTER: Layout = Layout { is_from_rbp: true, size: 16, saved_rbp: Some(-16) };
 
 impl Layout {
-    /// O(functions in `table`).
+    /// Looks up the unwind rule for `address`. O(functions in `table`).
     fn find<'a, Table>(table: &Table, bases: &BaseAddresses, address: u64) -> Option<Layout>
     where
         Table: UnwindSection<EndianSlice<'a, LittleEndian>>,
@@ -124,8 +129,8 @@ struct Module {
 }
 
 impl Module {
-    /// Reads nothing but `file`: split debugging information is at paths that the program chooses. What is read stays in memory until the
-    /// run, and so this process, ends.
+    /// Parses a module. Split debug information is ignored, because an untrusted program chooses its paths.
+    /// The data is leaked, since this process ends with the run.
     fn read(file: File, path: &Path) -> Option<Module> {
         let cache: &'static ReadCache<File> = Box::leak(Box::new(ReadCache::new(file)));
         let file = object::File::parse(cache).ok()?;

@@ -1,4 +1,5 @@
-//! All `unsafe` code of the crate: safe wrappers of the calls that `rustix` lacks or marks as unsafe, and the code of the vDSO.
+//! All `unsafe` code of the crate: safe wrappers of the calls that `rustix` lacks or marks as unsafe, and the
+//! code of the vDSO.
 
 use std::fs::File;
 use std::io;
@@ -135,7 +136,8 @@ pub fn resume(tid: Tid, until: Until, signal: c_int) -> Result<()> {
     request(how as c_uint, tid, 0, signal as u64)
 }
 
-/// Returns the next event of the thread `only`, or of any. Without `blocks`, returns `None` if there is none. A [tick](start_ticks) gives `EINTR`.
+/// Returns the next event of the thread `only`, or of any. Without `blocks`, returns `None` if there is none.
+/// A [tick](start_ticks) gives `EINTR`.
 pub fn wait(only: Option<Tid>, blocks: bool) -> Result<Option<(Tid, Event)>> {
     let mut status = 0;
     let flags = if blocks { libc::__WALL } else { libc::__WALL | libc::WNOHANG };
@@ -177,8 +179,8 @@ pub fn vector_registers(tid: Tid) -> Result<[u32; 64]> {
 /// The address of each hardware breakpoint of a thread, or 0.
 pub type Breakpoints = [u64; 4];
 
-/// Replaces the hardware breakpoints. A thread gets SIGTRAP before it executes an instruction at one. They change no code, and neither a
-/// child nor a new program inherits them.
+/// Replaces the hardware breakpoints. A thread gets SIGTRAP before it executes an instruction at one. They
+/// change no code, and neither a child nor a new program inherits them.
 pub fn set_breakpoints(tid: Tid, old: Breakpoints, new: Breakpoints) -> Result<()> {
     const CONTROL: usize = 7;
     let set = |register: usize, value| {
@@ -216,7 +218,8 @@ pub fn send_timer_signal(
     checked(result).map(drop)
 }
 
-/// Returns the new thread after [`Event::Spawned`]. Fails with `ESRCH` if the thread is not stopped, which means that it was killed.
+/// Returns the new thread after [`Event::Spawned`]. Fails with `ESRCH` if the thread is not stopped, which
+/// means that it was killed.
 pub fn event_message(tid: Tid) -> Result<Tid> {
     let mut message = 0_u64;
     transfer(libc::PTRACE_GETEVENTMSG as c_uint, tid, 0, &mut message).map(|()| message as Tid)
@@ -304,7 +307,8 @@ pub fn unshare(namespaces: c_int) -> Result<()> {
 
 /// Makes all mounts of this mount namespace read-only.
 pub fn make_mounts_read_only() -> Result<()> {
-    // The `struct mount_attr` of mount_setattr(2): what to set, what to clear, the propagation, and a user namespace.
+    // The `struct mount_attr` of mount_setattr(2): what to set, what to clear, the propagation, and a user
+    // namespace.
     let attributes: [u64; 4] = [libc::MOUNT_ATTR_RDONLY, 0, libc::MS_PRIVATE, 0];
     let (root, size) = (c"/".as_ptr(), size_of_val(&attributes));
     // SAFETY: `root` is a C string, and `attributes` has `size` bytes. Both outlive the call.
@@ -321,7 +325,8 @@ pub fn make_mounts_read_only() -> Result<()> {
     .map(drop)
 }
 
-/// Runs `child` in a copy of this process, which then exits. Returns its ID, in the original only. Fails with `EBUSY` if there are other threads.
+/// Runs `child` in a copy of this process, which then exits. Returns its ID, in the original only. Fails with
+/// `EBUSY` if there are other threads.
 pub fn fork(child: impl FnOnce()) -> io::Result<Tid> {
     if std::fs::read_dir("/proc/self/task")?.count() != 1 {
         return Err(Errno::BUSY.into());
@@ -330,7 +335,8 @@ pub fn fork(child: impl FnOnce()) -> io::Result<Tid> {
     let pid = checked(unsafe { libc::fork() }.into())? as Tid;
     if pid == 0 {
         let has_panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(child)).is_err();
-        // SAFETY: `_exit` has no preconditions. Unlike `exit`, it does not flush the buffers of the original a second time.
+        // SAFETY: `_exit` has no preconditions. Unlike `exit`, it does not flush the buffers of the original
+        // a second time.
         unsafe { libc::_exit(has_panicked.into()) }
     }
     Ok(pid)
@@ -338,7 +344,8 @@ pub fn fork(child: impl FnOnce()) -> io::Result<Tid> {
 
 /// Sets a handler that interrupts blocking calls.
 fn catch(signal: c_int, handler: extern "C" fn(c_int)) -> Result<()> {
-    // SAFETY: all zeros are a valid `sigaction` without `SA_RESTART`, it outlives the call, and the handlers below are async-signal-safe.
+    // SAFETY: all zeros are a valid `sigaction` without `SA_RESTART`, it outlives the call, and the handlers
+    // below are async-signal-safe.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         action.sa_sigaction = handler as usize;
@@ -357,7 +364,8 @@ pub fn start_ticks(interval: Duration) -> Result<()> {
     checked(unsafe { libc::syscall(libc::SYS_setitimer, libc::ITIMER_REAL, &raw const timer, 0) }).map(drop)
 }
 
-/// Like [`io::copy`], but survives a [tick](start_ticks). For two files, that function calls sendfile(2), and does not retry `EINTR`.
+/// Like [`io::copy`], but survives a [tick](start_ticks). For two files, that function calls sendfile(2), and
+/// does not retry `EINTR`.
 pub fn copy(from: &mut dyn io::Read, to: &mut dyn io::Write) -> io::Result<u64> {
     io::copy(&mut io::BufReader::with_capacity(64 * 1024, from), to)
 }
@@ -377,14 +385,15 @@ pub fn take_interrupt() -> bool {
     IS_INTERRUPTED.swap(false, Ordering::Relaxed)
 }
 
-/// Starts `command` as a tracee under the seccomp `filter`, with nothing inherited that could differ between runs. It stops with `SIGTRAP`
-/// before its first instruction.
+/// Starts `command` as a tracee under the seccomp `filter`, with nothing inherited that could differ between
+/// runs. It stops with `SIGTRAP` before its first instruction.
 pub fn spawn_traced(command: &mut Command, filter: Vec<libc::sock_filter>) -> io::Result<Tid> {
     let prepare = move || {
         let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
         // The kernel's `struct sigaction` for the default action, which also serves as an empty signal mask.
         let zeros = [0_u64; 4];
-        // SAFETY: the pointers refer to `zeros` and `program`, which outlive the calls and have the sizes that the calls expect.
+        // SAFETY: the pointers refer to `zeros` and `program`, which outlive the calls and have the sizes
+        // that the calls expect.
         unsafe {
             for signal in 1..=64 {
                 // This fails for SIGKILL and SIGSTOP, which have their default action anyway.
@@ -425,7 +434,8 @@ pub fn confine(command: &mut Command) -> &mut Command {
     }
 }
 
-/// The three words from which the vDSO computes the time, shared with all tracees, and three for [devices](crate::device::Clock).
+/// The three words from which the vDSO computes the time, shared with all tracees, and three for
+/// [devices](crate::device::Clock).
 pub struct ClockPage(&'static [AtomicI64; 6]);
 
 impl ClockPage {
@@ -435,11 +445,13 @@ impl ClockPage {
         // SAFETY: a new mapping overlaps nothing.
         let page = unsafe { libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, fd, 0) };
         checked(page as c_long)?;
-        // SAFETY: the page is aligned and never unmapped, and any bytes are valid for atomics, whoever writes them.
+        // SAFETY: the page is aligned and never unmapped, and any bytes are valid for atomics, whoever writes
+        // them.
         Ok(ClockPage(unsafe { &*page.cast() }))
     }
 
-    /// Sets the monotonic clock, the wall clock's lead over it, and the time after which the vDSO must make a system call.
+    /// Sets the monotonic clock, the wall clock's lead over it, and the time after which the vDSO must make a
+    /// system call.
     pub fn set(&self, monotonic_ns: i64, lead_ns: i64, limit_ns: i64) {
         for (word, value) in self.0.iter().zip([monotonic_ns, lead_ns, limit_ns]) {
             word.store(value, Ordering::Relaxed);
@@ -456,7 +468,7 @@ impl ClockPage {
         self.0[3].store(now_ns, Ordering::Relaxed);
     }
 
-    /// Returns the true time until which a device holds the running thread, or 0, and forgets it.
+    /// Returns and clears the true time until which a device delays the running thread, or 0 if none does.
     pub fn take_hold_ns(&self) -> i64 {
         self.0[4].swap(0, Ordering::Relaxed)
     }
@@ -465,7 +477,7 @@ impl ClockPage {
         self.0[4].load(Ordering::Relaxed) != 0
     }
 
-    /// Returns whether a device has announced a power cut, and forgets that.
+    /// Returns and clears the flag with which a device announces a power cut.
     pub fn take_power_cut(&self) -> bool {
         self.0[5].swap(0, Ordering::Relaxed) != 0
     }
@@ -486,8 +498,8 @@ std::arch::global_asm!(
     ".balign {size}",
     ".globl labrys_vdso_code",
     "labrys_vdso_code:",
-    // clock_gettime(edi: clock, rsi: timespec). The mask has the clocks 0, 1, 4, 5, 6 and 7, of which 0 and 5 are wall clocks,
-    // and 5 and 6 are coarse.
+    // clock_gettime(edi: clock, rsi: timespec). The mask has the clocks 0, 1, 4, 5, 6 and 7, of which 0 and 5
+    // are wall clocks, and 5 and 6 are coarse.
     "2: cmp edi, 7; ja 5f; mov eax, 0xf3; bt eax, edi; jnc 5f",
     "movabs rcx, {page}; mov rax, [rcx]; add rax, {reading_ns}; cmp rax, [rcx + 16]; jg 5f; mov [rcx], rax",
     "lea edx, [rdi - 5]; cmp edx, 1; ja 9f; mov r8d, {tick_ns}; xor edx, edx; div r8; mul r8",
@@ -517,7 +529,8 @@ std::arch::global_asm!(
 
 /// Returns the machine code of [`VDSO_FUNCTIONS`].
 pub fn vdso_code() -> &'static [u8] {
-    // SAFETY: the assembly above defines the symbol as constant data, and pads each function to the same size.
+    // SAFETY: the assembly above defines the symbol as constant data, and pads each function to the same
+    // size.
     unsafe extern "C" {
         safe static labrys_vdso_code: [u8; VDSO_FUNCTIONS.len() * VDSO_FUNCTION_BYTES];
     }

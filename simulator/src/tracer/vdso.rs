@@ -1,6 +1,7 @@
 //! The vDSO that replaces the kernel's, so that programs read virtual time without a system call (vdso(7)).
 //!
-//! It is the smallest shared object that glibc, musl and Go accept: one segment, a hash table with one bucket, and one symbol version.
+//! It is the smallest shared object that glibc, musl and Go accept: one segment, a hash table with one
+//! bucket, and one symbol version.
 
 use super::sys::{CLOCK_PAGE, VDSO_FUNCTION_BYTES, VDSO_FUNCTIONS, vdso_code};
 
@@ -99,7 +100,8 @@ fn version() -> Vec<u8> {
     fields(&[(2, 1), (2, 0), (2, VERSION_INDEX), (2, 1), (4, HASH_OF_NAME), (4, 20), (4, 0), (4, 17), (4, 0)])
 }
 
-/// Returns a table whose only bucket starts at the last symbol, and in which each symbol leads to the one before it.
+/// Returns a table whose only bucket starts at the last symbol, and in which each symbol leads to the one
+/// before it.
 fn hash_table() -> Vec<u8> {
     let count = VDSO_FUNCTIONS.len() as u32;
     [1, count + 1, count, 0].into_iter().chain(0..count).flat_map(u32::to_le_bytes).collect()

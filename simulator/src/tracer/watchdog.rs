@@ -1,16 +1,19 @@
-//! [`Watchdog`]: ends the turn of a thread that does not stop by itself.
+//! [`Watchdog`]: preempts a thread that runs for long without a system call.
 //!
-//! The watchdog wakes on real time, so it must leave no trace of when it did. It steps a thread that has computed for a while, and looks
-//! for a *spin*: a cycle after which the thread is in the same state again, or a loop with a `pause`. No other thread runs, so a spin would
-//! never end. The thread is stepped to a fixed point of the cycle, and waits there. A tight loop also gets a breakpoint, so that the next
-//! spin in it costs no real time. If there is no spin, the thread goes on as if nothing had happened.
+//! The watchdog is driven by a real timer, so the execution must not depend on when it fires. It single-steps
+//! the thread and looks for a *spin*: a cycle that returns to the same state, or a loop with a `pause`. No
+//! other thread runs, so a spin would never end. The thread is stepped to a canonical instruction of the
+//! cycle, and stalls there. A tight loop also gets a breakpoint, so that the next spin in it is detected at
+//! once. If there is no spin, the thread continues unaffected.
 //!
-//! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is *metered* from then on: it is interrupted
-//! wherever it is, and rests in proportion to the CPU time that it has used. That may not replay, and is
-//! reported as [missing](crate::Summary::missing). A lone command is metered much sooner, to find its [busy loops](super::busy_loops).
+//! A thread that exceeds the [limit](crate::Config::spin_limit) without spinning is time-sliced from then on:
+//! it is preempted wherever it is, and stalls in proportion to the CPU time that it has used. That may not
+//! replay, and is reported as [missing](crate::Summary::missing). A standalone command is time-sliced much
+//! sooner, to find its [busy loops](super::busy_loops).
 //!
-//! Many programs have a thread that loops while they shut down, which nobody notices because another thread soon exits. Such a process is
-//! stopped as a whole until it is killed, so that it does not matter where the thread was.
+//! Many programs have a thread that loops during shutdown, which goes unnoticed because another thread soon
+//! exits. Such a process is stopped as a whole until it is killed, so that it does not matter where the
+//! thread was.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +22,7 @@ use rand::Rng as _;
 use rustix::time::{ClockId, clock_gettime};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::busy_loops::{MIN_CPU_TIME, ROUNDS_PER_REST};
+use super::busy_loops::{ITERATIONS_PER_STALL, MIN_CPU_TIME};
 use super::clock::{MICROSECOND, MILLISECOND, SECOND};
 use super::instruction::{Instruction, Stepped, step};
 use super::sys::{self, Event, Plain, Registers, Tid, Until};
@@ -29,41 +32,54 @@ use crate::error::Doing;
 
 const WATCHING: &str = "watching a thread";
 
-/// The interval of the ticks. They interrupt the supervisor's own calls, so they are fast only while a thread computes.
+/// The normal period of the watchdog's timer. It is long because each tick interrupts the supervisor's own
+/// system calls.
 pub const TICK: Duration = Duration::from_secs(1);
+/// The period while a thread computes. It equals the resolution of CPU times in `/proc`.
 const FAST_TICK: Duration = Duration::from_millis(10);
 
-/// A metered thread computes for this long at a time, as on a machine that is so many times slower.
-const METERED_TICK: Duration = Duration::from_millis(1);
-const METERED_SLOWNESS: u32 = 4;
+/// The real time slice of a time-sliced thread. It trades the latency of the other threads against the cost
+/// of preemptions.
+const TIME_SLICE: Duration = Duration::from_millis(1);
+/// The virtual time charged for each unit of CPU time, as on a machine that is this many times slower. A
+/// higher factor would finish the run sooner, but trigger more of the program's timeouts.
+const TIME_SLICED_SLOWDOWN: u32 = 4;
 
-/// Once a thread is metered, the run does not replay anyway, so the limit is divided by this for the other threads of nodes. So it is after SIGTERM.
+/// Divides the limit for nodes once any thread is time-sliced: the run no longer replays, so a long wait
+/// gains nothing. It also applies to a process that has received SIGTERM.
 const LATER_LIMIT_DIVISOR: u32 = 10;
 
-/// How long a thread computes before it is first examined, unless it has spun before.
-const PATIENCE: Duration = Duration::from_millis(200);
+/// The CPU time before a thread is first checked for a spin, unless it has spun before. It is of the order of
+/// a check's own cost, so that checks do not dominate real computations.
+const FIRST_SPIN_CHECK: Duration = Duration::from_millis(200);
 
-/// The most instructions of a cycle, and of one that gets a breakpoint.
-const LONGEST_CYCLE: usize = 3_000;
-const LONGEST_TIGHT_CYCLE: usize = 64;
+/// The length of the longest detectable cycle, in instructions. At up to 50 µs for a single step, a search
+/// costs up to 150 ms.
+const MAX_CYCLE: usize = 3_000;
+/// The length of the longest cycle that gets a breakpoint. A longer one is more likely to include code that
+/// also runs outside the spin, where each hit would waste a stop.
+const MAX_TIGHT_CYCLE: usize = 64;
 
-/// The most breakpoints of a program that are in spin loops.
-const MOST_SPIN_POINTS: usize = 3;
+/// The maximum number of spin loops with a breakpoint in a program. It leaves one of the four hardware
+/// breakpoints for stalls.
+const MAX_SPIN_POINTS: usize = 3;
 
-/// A thread exceeds the limit only if it uses this many times more CPU time than virtual time passes.
+/// A thread exceeds the limit only if its CPU time grows this many times faster than virtual time. A lower
+/// ratio would speed up CPU-heavy runs, but make more of them nondeterministic.
 const OVERRUN_RATIO: u32 = 300;
 
-/// The CPU time that the supervisor, or a thread in one turn, may use after SIGTERM.
+/// The CPU time that the supervisor, or a thread in one turn, may use after the run is interrupted. It trades
+/// an orderly shutdown against a prompt response to Ctrl-C.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// The real time that all threads together may use after SIGTERM.
-const LONGEST_GRACE: Duration = Duration::from_secs(10);
+/// The limit on that shutdown in real time. It is longer than [`GRACE`], to allow for a loaded host.
+const MAX_GRACE: Duration = Duration::from_secs(10);
 
 /// Why the turn of a thread has ended.
 pub enum Stop {
     Event(Event),
-    /// It waits for so many nanoseconds.
-    Rest(i64),
+    /// It stalls for this many nanoseconds.
+    Stall(i64),
 }
 
 #[derive(Default)]
@@ -72,7 +88,7 @@ pub struct Watchdog {
     spin_points: BTreeMap<FileId, Vec<u64>>,
     /// The supervisor's CPU time and the real time when SIGTERM or SIGINT came.
     interrupted_at: Option<(Duration, Duration)>,
-    has_metered: bool,
+    has_time_sliced: bool,
 }
 
 impl Watchdog {
@@ -90,7 +106,7 @@ impl Watchdog {
         }
         if self
             .interrupted_at
-            .is_some_and(|(cpu, real)| cpu_time() > cpu + GRACE || real_time() > real + LONGEST_GRACE)
+            .is_some_and(|(cpu, real)| cpu_time() > cpu + GRACE || real_time() > real + MAX_GRACE)
         {
             Err(Error::Interrupted)
         } else {
@@ -103,7 +119,8 @@ impl Watchdog {
         points.map(|&address| process.layout.with_gap(address)).collect()
     }
 
-    /// Returns how long a thread waits that has hit one of the [`spin_points`](Watchdog::spin_points), if it does spin.
+    /// Handles a hit of one of the [`spin_points`](Watchdog::spin_points). If the thread is spinning, returns
+    /// the length of its stall, which backs off exponentially.
     pub fn at_spin_point(&self, world: &mut World, tid: Tid, registers: &Registers) -> Option<i64> {
         let state = state_of(tid, registers);
         let since_call = &mut world.thread(tid).since_call;
@@ -115,14 +132,14 @@ impl Watchdog {
         Some((MICROSECOND << since_call.spins.min(12)).min(2 * MILLISECOND))
     }
 
-    /// Waits until a thread that has been resumed stops, or has to rest.
+    /// Waits until a resumed thread stops, or has to stall.
     pub fn await_stop(&mut self, world: &mut World, tid: Tid) -> Result<Stop, Error> {
-        if world.thread(tid).watch.is_metered {
-            return await_metered(world, tid);
+        if world.thread(tid).watch.is_time_sliced {
+            return await_time_sliced(world, tid);
         }
         let mut is_ticking_fast =
-            world.thread(tid).watch.is_suspect || self.has_metered && may_be_told_to_stop(world, tid);
-        let mut patience = if is_ticking_fast { FAST_TICK } else { PATIENCE };
+            world.thread(tid).watch.is_suspect || self.has_time_sliced && may_be_told_to_stop(world, tid);
+        let mut check_after = if is_ticking_fast { FAST_TICK } else { FIRST_SPIN_CHECK };
         if is_ticking_fast {
             sys::start_ticks(FAST_TICK).doing(WATCHING)?;
         }
@@ -135,7 +152,7 @@ impl Watchdog {
                     if !std::mem::replace(&mut is_ticking_fast, true) {
                         sys::start_ticks(FAST_TICK).doing(WATCHING)?;
                     }
-                    if let Some(stop) = self.tick(world, tid, &mut began, &mut patience)? {
+                    if let Some(stop) = self.tick(world, tid, &mut began, &mut check_after)? {
                         break stop;
                     }
                 }
@@ -147,65 +164,68 @@ impl Watchdog {
         Ok(stop)
     }
 
-    /// `began` is the thread's CPU time at the first tick since it was resumed.
+    /// Handles a timer tick while a thread runs. Returns `None` if it keeps running. `began` is its CPU time
+    /// at the first tick since it was resumed, and `check_after` the CPU time from then until the next check
+    /// for a spin.
     fn tick(
         &mut self,
         world: &mut World,
         tid: Tid,
         began: &mut Option<Duration>,
-        patience: &mut Duration,
+        check_after: &mut Duration,
     ) -> Result<Option<Stop>, Error> {
         let Some(Stat { state: 'R', cpu_time, .. }) = Stat::read(tid) else { return Ok(None) };
         let computed = cpu_time.saturating_sub(*began.get_or_insert(cpu_time));
         if computed > GRACE && (self.interrupted_at.is_some() || sys::take_interrupt()) {
             return Err(Error::Interrupted);
         }
-        let divisor = if self.has_metered && world.is_on_node(tid) { LATER_LIMIT_DIVISOR } else { 1 };
+        let divisor = if self.has_time_sliced && world.is_on_node(tid) { LATER_LIMIT_DIVISOR } else { 1 };
         let has_overrun = has_overrun(world, tid, cpu_time, world.spin_limit / divisor);
         let loops_at_its_end = world.is_on_node(tid)
-            && world.process_of(tid).is_asked_to_end
+            && world.process_of(tid).has_received_sigterm
             && computed > world.spin_limit / LATER_LIMIT_DIVISOR;
         let is_busy = computed >= MIN_CPU_TIME / divisor && may_be_told_to_stop(world, tid);
-        if computed < *patience && !has_overrun && !is_busy && !loops_at_its_end {
+        if computed < *check_after && !has_overrun && !is_busy && !loops_at_its_end {
             return Ok(None);
         }
-        *patience = (*patience * 4).max(computed * 2);
+        *check_after = (*check_after * 4).max(computed * 2);
         if let Some(event) = interrupt(world, tid)? {
             return Ok(Some(Stop::Event(event)));
         }
-        if let Some(stop) = self.examine(world, tid)? {
+        if let Some(stop) = self.check_for_spin(world, tid)? {
             return Ok(Some(stop));
         }
         if loops_at_its_end {
             let process = world.thread(tid).process;
             world.set_stopped(process, true, tid);
             world.missing.insert("long computations after SIGTERM: the process was stopped".to_owned());
-            return Ok(Some(Stop::Rest(MILLISECOND)));
+            return Ok(Some(Stop::Stall(MILLISECOND)));
         }
         if is_busy && let Some(event) = note_busy_loop(world, tid)? {
             return Ok(Some(Stop::Event(event)));
         }
         if has_overrun || is_busy {
-            self.has_metered = true;
-            world.thread(tid).watch.is_metered = true;
+            self.has_time_sliced = true;
+            world.thread(tid).watch.is_time_sliced = true;
             world
                 .missing
                 .insert("an exact measure of long computations, so the run may not replay".to_owned());
-            return Ok(Some(Stop::Rest(MILLISECOND)));
+            return Ok(Some(Stop::Stall(MILLISECOND)));
         }
         resume(tid).map(|()| None)
     }
 
-    /// Steps a stopped thread. Returns `None` if it neither spins nor stops by itself.
-    fn examine(&mut self, world: &mut World, tid: Tid) -> Result<Option<Stop>, Error> {
-        let mut walk = Walk { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
-        let Some(is_tight) = walk.go_to_spin(world)? else { return Ok(walk.event.map(Stop::Event)) };
+    /// Single-steps a stopped thread to check for a spin. Returns `None` if it neither spins nor stops by
+    /// itself.
+    fn check_for_spin(&mut self, world: &mut World, tid: Tid) -> Result<Option<Stop>, Error> {
+        let mut stepper = Stepper { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
+        let Some(is_tight) = stepper.go_to_spin(world)? else { return Ok(stepper.event.map(Stop::Event)) };
         if is_tight {
             let points = self.spin_points.entry(world.process_of(tid).program).or_default();
-            let address = world.process_of(tid).layout.without_gap(walk.registers.rip);
+            let address = world.process_of(tid).layout.without_gap(stepper.registers.rip);
             points.retain(|other| *other != address);
             points.insert(0, address);
-            points.truncate(MOST_SPIN_POINTS);
+            points.truncate(MAX_SPIN_POINTS);
         }
         let thread = world.thread(tid);
         thread.watch.start = None;
@@ -214,11 +234,12 @@ impl Watchdog {
         thread.since_call.spins += 1;
         thread.since_call.spin_hits = 0;
         let least_ns = if is_tight { MICROSECOND } else { MILLISECOND };
-        Ok(Some(Stop::Rest((least_ns << thread.since_call.spins.min(10)).min(SECOND))))
+        Ok(Some(Stop::Stall((least_ns << thread.since_call.spins.min(10)).min(SECOND))))
     }
 }
 
-/// Returns whether the run looks for busy loops, and another thread of the process would run if this one rested.
+/// Returns whether the run looks for busy loops, and another thread of the process would run if this one
+/// stalled.
 fn may_be_told_to_stop(world: &World, tid: Tid) -> bool {
     let will_run = |thread: &Thread| match &thread.state {
         State::Runnable | State::Held(_) => true,
@@ -226,7 +247,7 @@ fn may_be_told_to_stop(world: &World, tid: Tid) -> bool {
         State::Vforked(_) | State::Exited => false,
     };
     world.busy_loops.is_searching()
-        && world.is_slow_from_the_start
+        && world.is_standalone_command
         && world.is_on_node(tid)
         && world
             .threads_of(world.threads[&tid].process)
@@ -234,42 +255,49 @@ fn may_be_told_to_stop(world: &World, tid: Tid) -> bool {
             .any(|other| *other != tid && will_run(&world.threads[other]))
 }
 
-/// Steps a stopped thread, and notes the instructions that it repeats. Returns its next event, if it reaches that.
+/// Steps a stopped thread, and notes the instructions that it repeats. Returns its next event, if it reaches
+/// that.
 fn note_busy_loop(world: &mut World, tid: Tid) -> Result<Option<Event>, Error> {
-    let Process { layout, account, .. } = *world.process_of(tid);
-    let mut walk = Walk { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
+    let Process { layout, cost_index, .. } = *world.process_of(tid);
+    let mut stepper = Stepper { tid, registers: sys::registers(tid).doing(WATCHING)?, event: None };
     let mut counts: BTreeMap<u64, u32> = BTreeMap::new();
-    for _ in 0..LONGEST_CYCLE {
-        *counts.entry(layout.without_gap(walk.registers.rip)).or_default() += 1;
-        if walk.step(world)?.is_none() {
+    for _ in 0..MAX_CYCLE {
+        *counts.entry(layout.without_gap(stepper.registers.rip)).or_default() += 1;
+        if stepper.step(world)?.is_none() {
             break;
         }
     }
     if counts.values().any(|&count| count > 1) {
         counts.retain(|_, count| *count > 1);
     }
-    world.busy_loops.note_loop(&world.costs[account].0, &Vec::from_iter(counts.into_keys()));
-    Ok(walk.event)
+    world.busy_loops.note_loop(&world.costs[cost_index].0, &Vec::from_iter(counts.into_keys()));
+    Ok(stepper.event)
 }
 
-/// Counts a round of a thread that has hit the breakpoint of a busy loop. Returns `None` if it can go on.
+/// Counts an iteration of a busy loop whose breakpoint a thread has hit. Returns `None` if the thread can
+/// continue.
 pub fn at_busy_loop(world: &mut World, tid: Tid, registers: Registers) -> Result<Option<Stop>, Error> {
     let thread = world.thread(tid);
-    thread.since_call.rounds += 1;
-    if !thread.since_call.rounds.is_multiple_of(ROUNDS_PER_REST) {
+    thread.since_call.iterations += 1;
+    if !thread.since_call.iterations.is_multiple_of(ITERATIONS_PER_STALL) {
         return Ok(None);
     }
-    // At a fixed place, it might always rest with a lock that the others need.
+    // Step a random distance first. At a fixed address, the thread might always stall while holding a lock
+    // that the others need.
     let (steps, breakpoints) =
-        (thread.random.beside(0).random_range(0..LONGEST_TIGHT_CYCLE), thread.breakpoints);
-    let mut walk = Walk { tid, registers, event: None };
+        (thread.random.independent(0).random_range(0..MAX_TIGHT_CYCLE), thread.breakpoints);
+    let mut stepper = Stepper { tid, registers, event: None };
     for _ in 0..steps {
-        if walk.step(world)?.is_none() || breakpoints.contains(&walk.registers.rip) {
+        if stepper.step(world)?.is_none() || breakpoints.contains(&stepper.registers.rip) {
             break;
         }
     }
-    let account = world.process_of(tid).account;
-    Ok(Some(walk.event.map_or_else(|| Stop::Rest(world.busy_loops.rest(account, world.now_ns)), Stop::Event)))
+    let cost_index = world.process_of(tid).cost_index;
+    Ok(Some(
+        stepper
+            .event
+            .map_or_else(|| Stop::Stall(world.busy_loops.stall(cost_index, world.now_ns)), Stop::Event),
+    ))
 }
 
 fn resume(tid: Tid) -> Result<(), Error> {
@@ -288,26 +316,26 @@ fn has_overrun(world: &mut World, tid: Tid, cpu_time: Duration, limit: Duration)
     cpu_time.saturating_sub(at_start) >= limit
 }
 
-/// Like [`Watchdog::await_stop`], for a metered thread.
-fn await_metered(world: &mut World, tid: Tid) -> Result<Stop, Error> {
+/// Like [`Watchdog::await_stop`], for a time-sliced thread.
+fn await_time_sliced(world: &mut World, tid: Tid) -> Result<Stop, Error> {
     // No other thread of the process runs. The time is unknown only if the process has ended.
     let process = world.thread(tid).process;
     let cpu_time = || sys::cpu_time(process).unwrap_or_default();
     let began = cpu_time();
     let mut asleep_since = None;
-    sys::start_ticks(METERED_TICK).doing(WATCHING)?;
+    sys::start_ticks(TIME_SLICE).doing(WATCHING)?;
     let stop = loop {
         match world.next_event_or_tick(tid, &mut asleep_since)? {
             Some(Event::Signal(libc::SIGSTOP)) if take_stray_stop(world, tid) => resume(tid)?,
             Some(event) => break Stop::Event(event),
-            None if cpu_time() < began + METERED_TICK / 2 => {}
+            None if cpu_time() < began + TIME_SLICE / 2 => {}
             None => {
-                let mut rest = cpu_time().saturating_sub(began);
-                let account = world.process_of(tid).account;
-                if !world.busy_loops.measure(&world.costs[account].0, rest) {
-                    rest *= METERED_SLOWNESS;
+                let mut stall = cpu_time().saturating_sub(began);
+                let cost_index = world.process_of(tid).cost_index;
+                if !world.busy_loops.measure(&world.costs[cost_index].0, stall) {
+                    stall *= TIME_SLICED_SLOWDOWN;
                 }
-                break interrupt(world, tid)?.map_or(Stop::Rest(rest.as_nanos() as i64), Stop::Event);
+                break interrupt(world, tid)?.map_or(Stop::Stall(stall.as_nanos() as i64), Stop::Event);
             }
         }
     };
@@ -338,7 +366,8 @@ fn position_of(registers: &Registers) -> u64 {
     xxhash_rust::xxh3::xxh3_64(plain.as_bytes())
 }
 
-/// Returns a hash of all places in which a loop usually counts: the registers, and the top of the stack with its red zone.
+/// Returns a hash of the state that usually holds a loop counter: the registers, and the top of the stack
+/// with its red zone.
 fn state_of(tid: Tid, registers: &Registers) -> u64 {
     let mut hash = Xxh3::with_seed(position_of(registers));
     sys::vector_registers(tid).iter().flatten().for_each(|word| hash.update(&word.to_le_bytes()));
@@ -349,15 +378,15 @@ fn state_of(tid: Tid, registers: &Registers) -> u64 {
 }
 
 /// A thread that is being stepped.
-struct Walk {
+struct Stepper {
     tid: Tid,
     registers: Registers,
-    /// The event that has ended the walk.
+    /// The ptrace event that interrupted the stepping, if any.
     event: Option<Event>,
 }
 
-impl Walk {
-    /// Returns the instruction that was executed, or `None` if the walk cannot go on.
+impl Stepper {
+    /// Executes one instruction and returns it, or `None` if stepping cannot continue.
     fn step(&mut self, world: &mut World) -> Result<Option<Instruction>, Error> {
         let instruction = Instruction::at(self.tid, self.registers.rip);
         if !instruction.can_be_stepped() {
@@ -372,7 +401,7 @@ impl Walk {
 
     /// Steps until `is_there`, and returns whether it got there.
     fn go_to(&mut self, world: &mut World, is_there: impl Fn(&Registers) -> bool) -> Result<bool, Error> {
-        for _ in 0..LONGEST_CYCLE {
+        for _ in 0..MAX_CYCLE {
             if self.step(world)?.is_none() {
                 break;
             }
@@ -383,11 +412,12 @@ impl Walk {
         Ok(false)
     }
 
-    /// If the thread spins, steps it to the fixed point of its loop, and returns whether the loop is tight: no other code shares it.
+    /// If the thread spins, steps it to a canonical instruction of its loop. Returns whether the loop is
+    /// tight (short, without calls, and with at most one atomic instruction), or `None` if it does not spin.
     fn go_to_spin(&mut self, world: &mut World) -> Result<Option<bool>, Error> {
         let first = position_of(&self.registers);
         let mut path = Vec::new();
-        while path.len() < LONGEST_CYCLE && (path.is_empty() || position_of(&self.registers) != first) {
+        while path.len() < MAX_CYCLE && (path.is_empty() || position_of(&self.registers) != first) {
             let place = (self.registers.rip, position_of(&self.registers));
             let Some(instruction) = self.step(world)? else { return Ok(None) };
             path.push((place, instruction));
@@ -395,20 +425,22 @@ impl Walk {
         let pauses =
             Vec::from_iter(path.iter().filter(|(_, it)| *it == Instruction::Pause).map(|((at, _), _)| *at));
         if let Some(&pause) = pauses.iter().min()
-            && pauses.len() * LONGEST_TIGHT_CYCLE >= path.len()
+            && pauses.len() * MAX_TIGHT_CYCLE >= path.len()
         {
             return Ok(self.go_to(world, |registers| registers.rip == pause)?.then_some(true));
         }
-        if path.len() == LONGEST_CYCLE {
+        if path.len() == MAX_CYCLE {
             return Ok(None);
         }
-        // A loop that counts in memory, or draws random numbers, has other registers somewhere in its next round.
+        // Verify a second iteration. If the loop counts in memory or draws random numbers, the registers
+        // differ somewhere in it.
         for ((_, position), _) in &path {
             if position_of(&self.registers) != *position || self.step(world)?.is_none() {
                 return Ok(None);
             }
         }
-        // A loop may poll under a lock, which another thread needs. Before one of its atomic instructions it does not hold that.
+        // A loop may poll under a lock that another thread needs, as MongoDB does during shutdown. The lock
+        // is free before one of the loop's atomic instructions, so try each in turn.
         path.sort_by_key(|(place, instruction)| (*instruction != Instruction::Atomic, *place));
         let atomics = path.iter().filter(|(_, it)| *it == Instruction::Atomic).count();
         let ((_, fixed), _) = path[world.thread(self.tid).watch.spins % atomics.max(1)];
@@ -419,7 +451,7 @@ impl Walk {
         let state = state_of(self.tid, &self.registers);
         let is_same = self.go_to(world, is_fixed)? && state_of(self.tid, &self.registers) == state;
         let is_tight = atomics <= 1
-            && path.len() <= LONGEST_TIGHT_CYCLE
+            && path.len() <= MAX_TIGHT_CYCLE
             && path.iter().all(|(_, it)| *it != Instruction::FarTransfer);
         Ok(is_same.then_some(is_tight))
     }

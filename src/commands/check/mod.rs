@@ -266,7 +266,7 @@ fn show(
         println!("next    add --report DIR for the timeline and the details");
     }
     if labrys_checker::is_only_vacuous(history, verdict) {
-        println!("next    if you expect these failures, add --allow-vacuous");
+        println!("next    if you expect these operations to fail, add --allow-vacuous");
     }
     Ok(())
 }

@@ -136,7 +136,7 @@ pub struct Arguments {
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true",
         hide_possible_values = true, hide_short_help = true)]
     finished: Option<bool>,
-    /// Report every distinct anomaly on every key, not only the first violation
+    /// Report every distinct violation on every key, not only the first
     #[arg(long, hide_short_help = true)]
     pub all: bool,
     /// Print the beginning and the end of a linearization of each valid key; with --json, the complete order as invocation indices

@@ -17,8 +17,8 @@ const EXAMPLES: &str = "\
 Examples:
   labrys system bugs --list
   labrys system bugs --system nats --test-count 1
-  labrys system bugs --install      install the missing versions and test all bugs
 
+A bug is skipped if its version is missing; `labrys system install NAME@VERSION` installs it.
 Exit codes: 0 all bugs found and all controls valid, 1 otherwise (including a skipped bug), 254 usage error, 255 a run had no verdict.";
 
 #[derive(clap::Args)]
@@ -36,9 +36,6 @@ pub struct Arguments {
     /// Where the nodes run [default: netns]
     #[arg(long, value_name = "NAME")]
     testbed: Option<TestbedKind>,
-    /// Install missing versions
-    #[arg(long)]
-    install: bool,
     /// Directory for the run directories
     #[arg(long, value_name = "DIR", default_value = "labrys-runs")]
     out: PathBuf,
@@ -70,7 +67,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
         rows.push(if arguments.list {
             Attempt::of(&bug)
         } else {
-            Attempt::make(&bug, &overrides, arguments.install, &series, &runner)
+            Attempt::make(&bug, &overrides, &series, &runner)
         });
     }
     if arguments.json {

@@ -22,14 +22,14 @@ Examples:
   labrys gate gate.toml --seed 20261121 --shard 3/10  the third of ten shards of that day's runs
 
 See docs/gate.md. --test-count counts the runs of each campaign.
-Exit codes: 0 no new failure, 1 a new failure, 2 unknown or interrupted, 254 usage error, 255 the harness or the environment failed.";
+Exit codes: 0 no new violation, 1 a new violation, 2 unknown or interrupted, 254 usage error, 255 the harness or the environment failed.";
 
 const MERGE_EXAMPLES: &str = "\
 Example:
   labrys gate merge shard-*/
 
 A shard may appear twice, e.g. after a retry; the worse result of each run counts. Exit codes are those of `labrys gate`. A missing shard \
-gives exit code 255, unless there is a new failure.";
+gives exit code 255, unless there is a new violation.";
 
 const SUBMIT_EXAMPLES: &str = "\
 Examples:

@@ -156,7 +156,7 @@ fn heal_all(machines: &SshTestbedConfig, how: Healing<'_>) -> Outcome {
         return Ok(0);
     }
     Err(Failure::environment(anyhow!(
-        "some faults or processes may be left on {}. Fix the problems above, and repeat the command",
+        "some faults or processes may be left on {}. Fix the errors above, and repeat the command",
         unclean.join(", ")
     )))
 }

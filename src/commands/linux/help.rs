@@ -1,4 +1,5 @@
-//! The layout of `--help` for the commands that make runs: option headings, and the options that `-h` shows.
+//! The help of the commands that make runs. It has three sizes: `-h` shows the common options, `--help` gives each option one line, and
+//! `labrys help COMMAND` has all details, as do the reference and the manual pages.
 
 use clap::{Arg, Command};
 use labrys_harness::config::{TestConfig, WORKLOADS};
@@ -14,7 +15,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Faults", "faults nemesis-interval failover-time require-effect inbound-cut"),
     (
         "Checks",
-        "finally fail-fast consistency checks check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
+        "finally fail-fast consistency check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
     ),
     ("Machines", "testbed hosts attach"),
     ("Many runs", "test-count budget repeat jobs shard keep-going resume"),
@@ -43,6 +44,41 @@ pub fn apply(command: Command) -> Command {
                 "system fail-fast out",
             )
         })
+}
+
+/// Reduces the long help that [`apply`] has laid out to one line for each option.
+pub fn condense(command: Command) -> Command {
+    let kinds: Vec<String> = FaultKind::all().map(|kind| kind.name().to_owned()).collect();
+    let workloads: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
+    let names = format!(
+        "Fault kinds (docs/faults.md):\n  {}\n\nWorkloads (docs/workloads.md):\n  {}\n\n",
+        kinds.join(", "),
+        workloads.join(", ")
+    );
+    command
+        .mut_subcommand("test", |test| without_details(test, &names))
+        .mut_subcommand("sim", |sim| without_details(sim, &names))
+        .mut_subcommand("shrink", |shrink| without_details(shrink, ""))
+}
+
+/// Shows the summary of every option, then `names` and the examples. clap uses its compact layout for `--help` only if nothing in the
+/// command has a long form, so all of those are removed.
+fn without_details(command: Command, names: &str) -> Command {
+    let end = command.get_after_long_help().or(command.get_after_help());
+    let end = end.expect("the command has examples").to_string();
+    let (_, examples) = end.split_once("Examples:").expect("the command has examples");
+    let end = format!(
+        "{names}Examples:{examples}\nFor details and defaults, run `labrys help {}`, or see docs/reference/commands.md.",
+        command.get_name()
+    );
+    command
+        .mut_args(|arg| {
+            let takes_values = arg.get_action().takes_values();
+            arg.long_help(None).hide_short_help(false).hide_possible_values(takes_values)
+        })
+        .long_about(None)
+        .after_long_help(None)
+        .after_help(end)
 }
 
 /// Sorts the options under [`HEADINGS`] and adds their defaults. `-h` shows only `common`; `hidden` options are never shown.
@@ -88,7 +124,7 @@ fn format_value(value: &toml::Value) -> String {
     }
 }
 
-/// Appends the lists of fault kinds and workloads to `--help`.
+/// Appends the lists of fault kinds and workloads to the full help.
 fn with_catalog(command: Command) -> Command {
     let row = |name: &str, summary: &str| list_row(name, 28, summary);
     let kinds: String = FaultKind::all().map(|kind| row(kind.name(), kind.summary())).collect();
@@ -119,6 +155,15 @@ mod tests {
             assert!(unsorted.is_empty(), "add these to HEADINGS: {unsorted:?}");
             let help = command.render_help().to_string();
             assert!(help.lines().count() <= 36, "{help}");
+        }
+    }
+
+    #[test]
+    fn long_help_is_short_and_has_the_rare_options() {
+        for name in ["test", "sim", "shrink"] {
+            let command = condense(crate::command()).term_width(100);
+            let help = command.try_get_matches_from(["labrys", name, "--help"]).unwrap_err().to_string();
+            assert!(help.contains("--max-recovery") && help.lines().count() <= 115, "{help}");
         }
     }
 }

@@ -24,7 +24,7 @@ pub struct Arguments {
     /// Directory of a run of `labrys sim`
     #[arg(value_name = "RUN_DIR")]
     run: PathBuf,
-    /// Where to stop: a time of the history, or the number of an operation or another event [default: the moment of the run's cause]
+    /// Where to stop: a time of the history, or the number of an operation or another event [default: the moment that `labrys shrink` has found]
     #[arg(long, value_name = "DURATION|#N", value_parser = place)]
     at: Option<Place>,
     /// What to run there, in the run's directory [default: your shell]

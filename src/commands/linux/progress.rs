@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use labrys_campaign::RunResult;
 use labrys_campaign::run::{Listener, Message};
 use labrys_checker::verdict::Validity;
-use labrys_harness::under_test::trial::Finding;
+use labrys_harness::under_test::trial::StepStatus;
 
 use crate::output::sanitized;
 
@@ -142,9 +142,9 @@ pub fn tell(message: Message) {
         Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
         Message::Progress(line) | Message::Note(line) | Message::Failure(line) => eprintln!("{line}"),
         Message::Warning(warning) => warning!("{warning}"),
-        Message::Step(what, Finding::Works(text)) => println!("ok       {what}: {text}"),
-        Message::Step(what, Finding::Limited(text)) => println!("limited  {what}: {text}"),
-        Message::Step(what, Finding::Fails(text)) => println!("FAILED   {what}: {text}"),
+        Message::Step(what, StepStatus::Works(text)) => println!("ok       {what}: {text}"),
+        Message::Step(what, StepStatus::Limited(text)) => println!("limited  {what}: {text}"),
+        Message::Step(what, StepStatus::Fails(text)) => println!("FAILED   {what}: {text}"),
     }
 }
 

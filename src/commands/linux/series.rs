@@ -16,7 +16,7 @@ use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::ci::Suite;
-use labrys_reports::runs::{Group, RunSummary, groups, problems};
+use labrys_reports::runs::{Group, RunSummary, groups, violations};
 use labrys_seed::Seed;
 use serde_json::{Value, json};
 
@@ -42,7 +42,9 @@ pub struct Limits {
     /// Run only a part of the seeds, e.g. 3/10 on the third of ten machines
     #[arg(long, value_name = "K/N")]
     pub shard: Option<Shard>,
-    /// Go on after the same command was interrupted: keep its results, and clean up its machines
+    /// Continue the same command after an interruption
+    ///
+    /// Its results are kept, and its machines are cleaned up
     #[arg(long)]
     pub resume: bool,
 }
@@ -51,7 +53,9 @@ pub struct Limits {
 pub struct SeriesArguments {
     #[command(flatten)]
     limits: Limits,
-    /// Run one seed N times and count the failures. Real nodes behave differently each time
+    /// Run one seed N times, and count the invalid runs
+    ///
+    /// Real nodes behave differently each time
     #[arg(long, value_name = "N", conflicts_with_all = ["test_count", "shard"], value_parser = at_least_one)]
     repeat: Option<u64>,
     /// Do not stop at the first invalid run
@@ -137,7 +141,7 @@ impl SeriesArguments {
     }
 }
 
-/// Runs a series. Prints the details of its worst run, and then a summary with the distinct problems.
+/// Runs a series. Prints the details of its worst run, and then a summary with the distinct violations.
 pub fn run(
     request: &RunRequest,
     arguments: &SeriesArguments,
@@ -145,7 +149,7 @@ pub fn run(
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
     let request = &mut request.clone();
-    // A frequent problem would otherwise end each run before a rare one shows.
+    // A frequent violation would otherwise end each run before a rare one shows.
     if arguments.keep_going {
         request.options.fail_fast.get_or_insert(false);
     }
@@ -185,7 +189,7 @@ pub fn run(
     println!("");
     run_output::print_reached(&configs, &system);
     let summaries: Vec<RunSummary> = runs.iter().flat_map(directories).filter_map(runs::recorded).collect();
-    print!("{}\n{}{notes}", summary_line(&runs, elapsed), problems(&summaries));
+    print!("{}\n{}{notes}", summary_line(&runs, elapsed), violations(&summaries));
     if validity == Validity::Valid {
         run_output::print_more_seeds(options, &configs, &system);
     }
@@ -333,13 +337,13 @@ fn to_json(
 ) -> Value {
     let failures = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
     let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
-    let of_group = |Group { problem, smallest, members, .. }| {
+    let of_group = |Group { violation, smallest, members, .. }| {
         let seeds = Vec::from_iter(members.iter().map(|position| summaries[*position].seed));
-        json!({ "problem": problem, "seeds": seeds, "command": smallest.command })
+        json!({ "violation": violation, "seeds": seeds, "command": smallest.command })
     };
     json!({
         "schema": 1,
-        "problems": groups(summaries).into_iter().map(of_group).collect::<Vec<_>>(),
+        "violations": groups(summaries).into_iter().map(of_group).collect::<Vec<_>>(),
         "validity": validity_of(runs),
         "first_seed": first_seed,
         "runs": runs.len(),

@@ -26,9 +26,9 @@ Examples:
   labrys shrink --seed 7 --defect follower-read             shrink this run of `labrys sim`
   labrys shrink shrunk.toml --file smaller.toml --runs 900  shrink further
 
-A run is shrunk in the simulator if it fails there, unless --testbed says otherwise. The answers then come one by one: the
-story of the failure, the faults that it needs, the moment at which it became inevitable, and the smaller run.
-Exit codes: 0 written, 2 the failure could not be reproduced, 254 usage error, 255 environment failure.";
+A run is shrunk in the simulator if the violation occurs there, unless --testbed says otherwise. The command then prints \
+the events that led to the violation, the faults that it needs, the moment at which it became inevitable, and the smaller run.
+Exit codes: 0 written, 2 the violation could not be reproduced, 254 usage error, 255 environment failure.";
 
 const DOES_NOT_FAIL: u8 = 2;
 
@@ -40,7 +40,7 @@ pub struct Arguments {
     from: Option<PathBuf>,
     #[command(flatten)]
     options: TestOptions,
-    /// Failure to preserve, e.g. linearizable or linearizable/stale-read [default: the first of the run]
+    /// Violation to preserve, e.g. linearizable or linearizable/stale-read [default: the first of the run]
     #[arg(long, value_name = "NAME")]
     property: Option<String>,
     /// Maximum number of runs in the search for a smaller run
@@ -50,11 +50,7 @@ pub struct Arguments {
     /// Time to spend. Runs that are in progress at its end are stopped
     #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
     budget: Duration,
-    /// Number of seeds to try for each smaller configuration. On real nodes, a rare failure gets more
-    #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
-        value_parser = at_least_one)]
-    seeds_per_step: u64,
-    /// First try up to N times to reproduce the failure. At the end, run the result N times to measure how often it fails
+    /// First try up to N times to reproduce the violation. At the end, run the result N times to measure how often it recurs
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = at_least_one)]
     repeat: u64,
     /// Output file [default: RUN_DIR/shrunk.toml]
@@ -88,7 +84,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
     let (config, _) = request.configure().map_err(Failure::usage)?;
     if config.sweep != Sweep::OFF {
         return Err(Failure::usage(anyhow::anyhow!(
-            "nothing to shrink: a sweep has narrowed its failure down already. `sweep` in the run's test.toml names the fault, and `labrys sim` replays that file"
+            "nothing to shrink: the sweep already narrowed the violation down to one fault. `sweep` in the run's test.toml names the fault, and `labrys sim` replays that file"
         )));
     }
     // Some shrinking steps, such as dropping an option, leave the size unchanged. Do not print the same size twice.
@@ -113,7 +109,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
             return Err(Failure::interrupted());
         }
         eprintln!(
-            "labrys: nothing to shrink: the failure did not come back. Try a larger --repeat or --budget"
+            "labrys: nothing to shrink: the violation did not reproduce. Try a larger --repeat or --budget"
         );
         return Ok(DOES_NOT_FAIL);
     };
@@ -124,7 +120,7 @@ pub fn run(mut arguments: Arguments) -> Outcome {
         explained = result.inspect_err(|error| warning!("no cause: {error:#}")).ok();
     }
     eprintln!("A smaller run");
-    let limits = Limits { runs: arguments.runs, seeds: arguments.seeds_per_step };
+    let limits = Limits { runs: arguments.runs, ..Limits::default() };
     let shrunk = runs.shrink(&start, limits, &mut report);
     let rate = runs.measure(&shrunk.config, arguments.repeat);
     report_result(arguments, &shrunk, rate, explained.as_ref(), started.elapsed())

@@ -18,7 +18,7 @@ Examples:
 
 const MORE_EXAMPLES: &str = "
   labrys sim --test-count 100 -- ./my-test               turn a flaky test into a seed
-  labrys sim --seed 42 --defect follower-read            the reference store with a known bug
+  labrys sim --seed 42 --defect follower-read            the reference store with a defect
   labrys sim --budget 10m --seed 5000 --keep-going       as many seeds as fit into ten minutes
   labrys sim --test-count 1000 --shard 3/10              the third of ten shards of the seeds
   labrys sim shrunk.toml                                 replay a run that `labrys shrink` wrote";

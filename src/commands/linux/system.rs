@@ -7,7 +7,7 @@ use labrys_campaign::Message;
 use labrys_campaign::system_check::{CLIENTS_LOG, SystemCheck};
 use labrys_catalog::compose;
 use labrys_harness::config::ConfigError;
-use labrys_harness::under_test::trial::Finding;
+use labrys_harness::under_test::trial::StepStatus;
 use labrys_harness::under_test::{System, find_programs};
 use labrys_harness::{interrupt, swarm};
 use serde_json::json;
@@ -241,20 +241,20 @@ fn check(arguments: CheckArguments) -> Outcome {
     let replayed = check.in_simulator(&runner);
     interrupt::check().map_err(Failure::of)?;
     let system = &check.system;
-    let (finding, command) = match replayed {
-        Ok(()) => (Finding::Works("two simulated runs made the same system calls".to_owned()), "sim"),
+    let (status, command) = match replayed {
+        Ok(()) => (StepStatus::Works("two simulated runs made the same system calls".to_owned()), "sim"),
         Err(error) => {
             let error = error.to_string();
             let first_line = error.lines().next().unwrap_or_default();
             (
-                Finding::Limited(format!(
+                StepStatus::Limited(format!(
                     "{first_line}. For details: labrys sim --system {system} --nemesis none"
                 )),
                 "test",
             )
         }
     };
-    tell(Message::Step("replay".to_owned(), finding));
+    tell(Message::Step("replay".to_owned(), status));
     let workload = check.workload.map(|name| format!(" --workload {name}")).unwrap_or_default();
     println!("\nThe description works. Next: labrys {command} --system {system}{workload}");
     Ok(0)

@@ -22,8 +22,7 @@ Examples:
   labrys test labrys-runs/latest/test.toml          repeat the last run";
 
 const MORE_EXAMPLES: &str = "
-  labrys test labrys-runs/latest/test.toml --repeat 5
-  labrys test --swarm false --defect follower-read  enable a known bug: the verdict is invalid
+  labrys test --swarm false --defect follower-read  enable a defect: the verdict is invalid
   labrys test --system shop -- pytest tests/        run your own tests under faults
   labrys test --budget 1h --jobs 2                  two runs at a time, for up to an hour
   labrys test --testbed ssh --hosts hosts.toml      run the nodes on other machines
@@ -41,8 +40,9 @@ pub struct Arguments {
     campaign: Option<PathBuf>,
     #[command(flatten)]
     run: RunArguments,
-    /// Test the running cluster listed in this file. Labrys does not start or stop its nodes, and injects faults only if the file allows
-    /// it; see docs/ssh.md
+    /// Test the running cluster listed in this file
+    ///
+    /// Labrys does not start or stop its nodes, and injects faults only if the file allows it; see docs/ssh.md
     #[arg(long, value_name = "HOSTS.TOML", conflicts_with_all = ["testbed", "hosts"])]
     attach: Option<Inventory>,
 }
@@ -54,7 +54,7 @@ pub struct RunArguments {
     pub options: TestOptions,
     #[command(flatten)]
     series: SeriesArguments,
-    /// Use the options that reproduce a published bug of the system; see `labrys system bugs --list`
+    /// Reproduce a published bug from `labrys system bugs --list`
     #[arg(long, value_name = "NAME", requires = "system", conflicts_with = "campaign")]
     bug: Option<String>,
     /// With --bug: run its control, in which the bug must not occur
@@ -120,7 +120,7 @@ pub(super) fn execute(
     if limits.is_series(is_sweep || options.failure.is_some()).map_err(Failure::usage)? {
         if options.failure.is_some() && options.capabilities().replays {
             warning!(
-                "a series does not decide whether this file's failure is fixed. For that, run it without --test-count, --repeat and --budget"
+                "a series does not decide whether this file's violation is fixed. For that, run it without --test-count, --repeat and --budget"
             );
         }
         let request = match file {

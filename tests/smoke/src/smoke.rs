@@ -88,5 +88,5 @@ fn gate(home: &Path) {
     let report = run(home, "gate gate.toml --seed 2 --test-count 1 --json").expect_code(INVALID).json();
     let campaigns = &report["summary"]["campaigns"];
     assert_eq!(campaigns["correct"]["valid"], 1, "{report:#}");
-    assert_eq!(campaigns["strict"]["new_failures"], 1, "{report:#}");
+    assert_eq!(campaigns["strict"]["new_violations"], 1, "{report:#}");
 }

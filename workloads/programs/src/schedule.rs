@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 /// An operation that lasts for this many completions or more is a stray, so that a [`Place`] fits in 128 bits.
-const LONGEST: u32 = 120;
+const MAX_COMPLETIONS: u32 = 120;
 /// The number of completions for which a state is expected to last.
 pub(crate) const AHEAD: u32 = 2;
 
@@ -69,7 +69,7 @@ impl Schedule {
         let ends = ends_of(spans);
         let is_short = |span: &&Span| {
             let length = |end: u64| before(&ends, end.saturating_add(1)) - before(&ends, span.invoked_at);
-            span.completed_at.is_some_and(|end| length(end) < LONGEST)
+            span.completed_at.is_some_and(|end| length(end) < MAX_COMPLETIONS)
         };
         let (mut ranked, strays): (Vec<Span>, Vec<Span>) = spans.iter().partition(is_short);
         ranked.sort_by_key(|span| span.completed_at);

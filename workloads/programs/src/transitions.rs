@@ -44,7 +44,7 @@ pub(crate) enum Source {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Step {
+pub(crate) struct ModelStep {
     pub source: Source,
     pub call: u32,
     /// Index into [`Transitions::rows`].
@@ -98,7 +98,7 @@ pub(crate) struct Transitions {
 
 /// A request that is being put together.
 struct Plan {
-    steps: Vec<Step>,
+    steps: Vec<ModelStep>,
     /// The position of each step whose state has a number.
     positions: FxHashMap<(u32, u32), usize>,
     limits: Limits,
@@ -154,7 +154,7 @@ impl Transitions {
     }
 
     /// Returns the steps to request for a missing transition, which is the first of them.
-    pub fn plan(&mut self, state: u32, call: u32, limits: Limits) -> Vec<Step> {
+    pub fn plan(&mut self, state: u32, call: u32, limits: Limits) -> Vec<ModelStep> {
         self.requests += 1;
         self.recent_strays.retain(|_, asked| self.requests - *asked <= RECENT_REQUESTS);
         for account in &mut self.accounts {
@@ -200,7 +200,7 @@ impl Transitions {
                 }
                 plan.positions.insert((state, call), plan.steps.len());
             }
-            plan.steps.push(Step { source, call, row });
+            plan.steps.push(ModelStep { source, call, row });
         }
         let length = plan.steps.len() - start;
         if length > 0 {
@@ -278,7 +278,7 @@ impl Transitions {
     }
 
     /// Stores the program's answers, one for each step. A transition that is known already keeps its first answer.
-    pub fn store(&mut self, steps: &[Step], answers: &[Vec<u32>]) {
+    pub fn store(&mut self, steps: &[ModelStep], answers: &[Vec<u32>]) {
         let mut ends: Vec<u32> = Vec::with_capacity(steps.len());
         for (step, answer) in steps.iter().zip(answers) {
             let state = match step.source {

@@ -26,7 +26,7 @@ use crate::wire;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The pauses that a program asks for in its set-up or final phase may add up to so many recovery timeouts.
-const MOST_WAITED_TIMEOUTS: u32 = 10;
+const MAX_WAITED_TIMEOUTS: u32 = 10;
 
 /// An operation as a program writes it.
 #[derive(Clone, Debug, Deserialize)]
@@ -220,7 +220,7 @@ impl Client {
             self.failure = (!is_answer(completion.kind, completion.error())).then_some(failure);
         }
         let limit = Duration::from_millis(self.session.0.options.recovery_ms);
-        let limit = limit + self.waited.min(limit * MOST_WAITED_TIMEOUTS);
+        let limit = limit + self.waited.min(limit * MAX_WAITED_TIMEOUTS);
         if Duration::from_nanos(now_ns - *self.began_ns.get_or_insert(now_ns)) > limit {
             let failure = self.failure.as_ref().map(|failure| format!("{failure}, and ")).unwrap_or_default();
             self.give_up(format!("{failure}it did not end within {limit:?}. Raise --recovery-timeout"));

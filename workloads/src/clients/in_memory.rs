@@ -15,7 +15,7 @@ use crate::kafka::{FETCH, PRODUCE};
 use crate::lease::{self, LEASE_UNKNOWN, LeaseOp};
 use crate::lock::{HELD, LockOp, NOT_HOLDER};
 use crate::register::{PRECONDITION_FAILED, RegisterOp};
-use crate::transactions::{Action, Step, completed, steps_of};
+use crate::transactions::{Action, TransactionStep, completed, steps_of};
 use crate::watch::{self, WatchOp};
 use crate::write_skew::{NOT_EMPTY, row_of};
 use crate::{Client, ClientFactory, Op, OpenError, Outcome};
@@ -319,9 +319,9 @@ impl State {
         }
     }
 
-    fn transact(&mut self, steps: Vec<Step>) -> Outcome {
+    fn transact(&mut self, steps: Vec<TransactionStep>) -> Outcome {
         let mut seen = Vec::new();
-        for Step { action, key, value } in &steps {
+        for TransactionStep { action, key, value } in &steps {
             let key = Some(key.clone());
             match action {
                 Action::Read => seen.push(self.read(&key)),

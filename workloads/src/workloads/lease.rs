@@ -130,7 +130,7 @@ fn await_expiry(ttl_ms: u64) -> BoxGenerator {
 
 /// The lease holder's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum HolderAction {
     Grant,
     Put,
     KeepAlive,
@@ -147,7 +147,7 @@ struct Lifecycle {
     is_revoked: bool,
     /// In [`Round::Again`], the lease is renewed once and revoked without delay.
     round: Round,
-    step: Step,
+    step: HolderAction,
     /// The holder's in-flight operation: its process and invocation time.
     in_flight: Option<(Process, u64)>,
     /// When the holder's next operation is due.
@@ -159,9 +159,9 @@ struct Lifecycle {
     renew_until_ns: u64,
     revocations: u32,
     read_ns: u64,
-    /// Number of nil reads during [`Step::Watch`].
+    /// Number of nil reads during [`HolderAction::Watch`].
     nil_reads: u32,
-    /// When [`Step::Watch`] gives up on the key.
+    /// When [`HolderAction::Watch`] gives up on the key.
     watched_until_ns: u64,
 }
 
@@ -177,7 +177,7 @@ impl Lifecycle {
             renewal_ms,
             is_revoked,
             round,
-            step: Step::Grant,
+            step: HolderAction::Grant,
             in_flight: None,
             due_ns: 0,
             lease: Value::Nil,
@@ -191,20 +191,21 @@ impl Lifecycle {
     }
 
     fn is_over(&self, time_ns: u64) -> bool {
-        self.step == Step::Watch && (self.nil_reads >= FINAL_NIL_READS || time_ns >= self.watched_until_ns)
+        self.step == HolderAction::Watch
+            && (self.nil_reads >= FINAL_NIL_READS || time_ns >= self.watched_until_ns)
     }
 
     /// Returns when the holder's next operation is due.
     fn holder_due_ns(&self) -> Option<u64> {
-        (self.step != Step::Watch && self.in_flight.is_none()).then_some(self.due_ns)
+        (self.step != HolderAction::Watch && self.in_flight.is_none()).then_some(self.due_ns)
     }
 
     /// Returns when the next read is due. With two or more threads, one is kept free for the holder.
     fn read_due_ns(&self, context: &Context<'_>) -> Option<u64> {
         let has_room = match self.step {
-            Step::Grant | Step::Put => false,
-            Step::Watch => true,
-            Step::KeepAlive | Step::Revoke => {
+            HolderAction::Grant | HolderAction::Put => false,
+            HolderAction::Watch => true,
+            HolderAction::KeepAlive | HolderAction::Revoke => {
                 self.in_flight.is_some() || context.scope().len() == 1 || context.free().len() > 1
             }
         };
@@ -213,14 +214,14 @@ impl Lifecycle {
 
     fn holder_op(&mut self) -> Op {
         match self.step {
-            Step::Grant => Op::new("grant", Value::Int(self.ttl_ms.cast_signed())),
-            Step::Put => {
+            HolderAction::Grant => Op::new("grant", Value::Int(self.ttl_ms.cast_signed())),
+            HolderAction::Put => {
                 self.value += 1;
                 Op::new("put", Value::vector(vec![self.lease.clone(), Value::Int(self.value)]))
             }
-            Step::KeepAlive => Op::new("keep-alive", self.lease.clone()),
-            Step::Revoke => Op::new("revoke", self.lease.clone()),
-            Step::Watch => unreachable!("the holder has no operation while it watches"),
+            HolderAction::KeepAlive => Op::new("keep-alive", self.lease.clone()),
+            HolderAction::Revoke => Op::new("revoke", self.lease.clone()),
+            HolderAction::Watch => unreachable!("the holder has no operation while it watches"),
         }
     }
 
@@ -230,43 +231,43 @@ impl Lifecycle {
         let is_ok = event.kind == EventKind::Ok;
         let has_ended = event.error().and_then(Value::as_text) == Some(LEASE_UNKNOWN);
         let (step, due_ns) = match self.step {
-            _ if has_ended => (Step::Watch, time_ns),
-            Step::Grant => match event.value.as_sequence() {
+            _ if has_ended => (HolderAction::Watch, time_ns),
+            HolderAction::Grant => match event.value.as_sequence() {
                 Some([lease, _]) if is_ok => {
                     self.lease = lease.clone();
-                    (Step::Put, time_ns)
+                    (HolderAction::Put, time_ns)
                 }
-                _ => (Step::Grant, after(RETRY_DELAY_MS)),
+                _ => (HolderAction::Grant, after(RETRY_DELAY_MS)),
             },
-            Step::Put if is_ok && self.round == Round::Again => (Step::KeepAlive, time_ns),
-            Step::KeepAlive if is_ok && self.round == Round::Again => (Step::Revoke, time_ns),
-            Step::Put if is_ok => {
+            HolderAction::Put if is_ok && self.round == Round::Again => (HolderAction::KeepAlive, time_ns),
+            HolderAction::KeepAlive if is_ok && self.round == Round::Again => (HolderAction::Revoke, time_ns),
+            HolderAction::Put if is_ok => {
                 self.renew_until_ns = after(self.renewal_ms);
                 self.after_renewal(time_ns, invoked_ns)
             }
-            Step::KeepAlive if is_ok => self.after_renewal(time_ns, invoked_ns),
-            Step::Revoke => {
+            HolderAction::KeepAlive if is_ok => self.after_renewal(time_ns, invoked_ns),
+            HolderAction::Revoke => {
                 self.revocations += 1;
                 let is_done = is_ok || self.revocations >= MAX_REVOKE_ATTEMPTS;
-                (if is_done { Step::Watch } else { Step::Revoke }, after(RETRY_DELAY_MS))
+                (if is_done { HolderAction::Watch } else { HolderAction::Revoke }, after(RETRY_DELAY_MS))
             }
             step => (step, after(RETRY_DELAY_MS)),
         };
-        if step == Step::Watch {
+        if step == HolderAction::Watch {
             self.watched_until_ns = after(self.ttl_ms + WATCHED_MS);
         }
         (self.step, self.due_ns) = (step, due_ns);
     }
 
     /// Returns the next step and its due time after a successful put or renewal.
-    fn after_renewal(&self, time_ns: u64, invoked_ns: u64) -> (Step, u64) {
+    fn after_renewal(&self, time_ns: u64, invoked_ns: u64) -> (HolderAction, u64) {
         let next_ns = invoked_ns.saturating_add(self.ttl_ms * MILLISECOND_NS / 3).max(time_ns);
         if next_ns < self.renew_until_ns {
-            (Step::KeepAlive, next_ns)
+            (HolderAction::KeepAlive, next_ns)
         } else if self.is_revoked {
-            (Step::Revoke, next_ns)
+            (HolderAction::Revoke, next_ns)
         } else {
-            (Step::Watch, time_ns)
+            (HolderAction::Watch, time_ns)
         }
     }
 }
@@ -306,7 +307,7 @@ impl Generator for Lifecycle {
             }
             _ => {
                 let found_nothing = event.kind == EventKind::Ok && event.value.is_nil();
-                self.nil_reads += u32::from(self.step == Step::Watch && found_nothing);
+                self.nil_reads += u32::from(self.step == HolderAction::Watch && found_nothing);
             }
         }
     }

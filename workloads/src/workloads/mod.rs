@@ -68,7 +68,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         weight: 6,
         build: transactions::list_append,
         weaker: None,
-        probe: |key| transactions::transaction(&[transactions::Step::read(key)]),
+        probe: |key| transactions::transaction(&[transactions::TransactionStep::read(key)]),
     },
     WorkloadEntry {
         name: transactions::RW_REGISTER,
@@ -78,7 +78,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         weight: 1,
         build: transactions::rw_register,
         weaker: None,
-        probe: |key| transactions::transaction(&[transactions::Step::read(key)]),
+        probe: |key| transactions::transaction(&[transactions::TransactionStep::read(key)]),
     },
     WorkloadEntry {
         name: lock::NAME,

@@ -17,7 +17,7 @@ use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_fn};
 use crate::register::{OVERWRITE, read};
-use crate::transactions::{Action, SharedKeys, Step};
+use crate::transactions::{Action, SharedKeys, TransactionStep};
 
 /// The workload's name.
 pub const NAME: &str = "sessions";
@@ -41,7 +41,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
 }
 
 /// Converts a transaction step into a register operation.
-fn operation(Step { action, key, value }: Step) -> Op {
+fn operation(TransactionStep { action, key, value }: TransactionStep) -> Op {
     let op = if action == Action::Read { read() } else { Op::new("write", value) };
     op.on_key(key)
 }

@@ -67,7 +67,7 @@ impl Action {
 
 /// A step of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct TransactionStep {
     /// The kind of step.
     pub action: Action,
     /// The key that it accesses.
@@ -76,17 +76,17 @@ pub struct Step {
     pub value: Value,
 }
 
-impl Step {
+impl TransactionStep {
     /// Returns a read of `key`.
-    pub fn read(key: Value) -> Step {
-        Step { action: Action::Read, key, value: Value::Nil }
+    pub fn read(key: Value) -> TransactionStep {
+        TransactionStep { action: Action::Read, key, value: Value::Nil }
     }
 
-    fn parse(step: &Value) -> Option<Step> {
+    fn parse(step: &Value) -> Option<TransactionStep> {
         let [f, key, value] = step.as_sequence()? else { return None };
         let f = f.as_text()?;
         let action = Action::ALL.into_iter().find(|action| action.name() == f)?;
-        Some(Step { action, key: key.clone(), value: value.clone() })
+        Some(TransactionStep { action, key: key.clone(), value: value.clone() })
     }
 
     fn to_value(&self) -> Value {
@@ -95,27 +95,27 @@ impl Step {
 }
 
 /// Returns the steps of `op`, or `None` if it is not a transaction.
-pub fn steps_of(op: &Op) -> Option<Vec<Step>> {
+pub fn steps_of(op: &Op) -> Option<Vec<TransactionStep>> {
     if &*op.f == TXN { steps_in(&op.value) } else { None }
 }
 
 /// Parses the value of a `txn` event, or returns `None` if it is malformed.
-pub fn steps_in(value: &Value) -> Option<Vec<Step>> {
-    value.as_sequence()?.iter().map(Step::parse).collect()
+pub fn steps_in(value: &Value) -> Option<Vec<TransactionStep>> {
+    value.as_sequence()?.iter().map(TransactionStep::parse).collect()
 }
 
 /// Encodes `steps` as the value of an event.
-pub fn value_of(steps: &[Step]) -> Value {
-    Value::vector(steps.iter().map(Step::to_value).collect::<Vec<Value>>())
+pub fn value_of(steps: &[TransactionStep]) -> Value {
+    Value::vector(steps.iter().map(TransactionStep::to_value).collect::<Vec<Value>>())
 }
 
 /// Returns the `txn` operation with these steps.
-pub fn transaction(steps: &[Step]) -> Op {
+pub fn transaction(steps: &[TransactionStep]) -> Op {
     Op::new(TXN, value_of(steps))
 }
 
 /// Returns the result of a transaction whose reads returned `seen`, in order.
-pub fn completed(mut steps: Vec<Step>, seen: Vec<Value>) -> Value {
+pub fn completed(mut steps: Vec<TransactionStep>, seen: Vec<Value>) -> Value {
     let reads = steps.iter_mut().filter(|step| step.action == Action::Read);
     reads.zip(seen).for_each(|(step, value)| step.value = value);
     value_of(&steps)
@@ -128,14 +128,14 @@ pub(crate) fn list_append(options: &WorkloadOptions) -> Workload {
 
 pub(crate) fn rw_register(options: &WorkloadOptions) -> Workload {
     let overwrite = Update::Overwrite {
-        read: |key| transaction(&[Step::read(key)]),
+        read: |key| transaction(&[TransactionStep::read(key)]),
         write: |key, number, _| one_step(Action::Write, key, number),
     };
     build(RW_REGISTER, Action::Write, options).updating_old_keys(options, overwrite)
 }
 
 fn one_step(action: Action, key: Value, number: i64) -> Op {
-    transaction(&[Step { action, key, value: Value::Int(number) }])
+    transaction(&[TransactionStep { action, key, value: Value::Int(number) }])
 }
 
 /// An append hides nothing, because the next read shows the whole list.
@@ -143,8 +143,12 @@ const KEYS: Keys = Keys {
     of_event: |event| steps_in(&event.value).into_iter().flatten().map(|step| step.key).collect(),
     read_instead: |op, is_unseen| {
         let Some(steps) = steps_of(&op) else { return op };
-        let harmless = |step: Step| {
-            if step.action == Action::Write && is_unseen(&step.key) { Step::read(step.key) } else { step }
+        let harmless = |step: TransactionStep| {
+            if step.action == Action::Write && is_unseen(&step.key) {
+                TransactionStep::read(step.key)
+            } else {
+                step
+            }
         };
         transaction(&Vec::from_iter(steps.into_iter().map(harmless)))
     },
@@ -191,12 +195,12 @@ impl SharedKeys {
         let max_steps = if rng.random_range(0..LONG_ONE_IN) == 0 { MAX_LONG_STEPS } else { MAX_STEPS };
         let only_reads = rng.random_range(0..READ_ONLY_ONE_IN) == 0;
         let count = rng.random_range(1..=max_steps);
-        let steps: Vec<Step> = (0..count).map(|_| self.step(only_reads, rng)).collect();
+        let steps: Vec<TransactionStep> = (0..count).map(|_| self.step(only_reads, rng)).collect();
         transaction(&steps)
     }
 
     /// Returns a read of a random key or, unless `only_reads`, possibly a write of a unique value.
-    pub(crate) fn step(&mut self, only_reads: bool, rng: &mut Rng) -> Step {
+    pub(crate) fn step(&mut self, only_reads: bool, rng: &mut Rng) -> TransactionStep {
         self.keys.resize_with(self.key_count, || next_key(&self.used));
         let position = rng.random_range(0..self.keys.len());
         let active = &mut self.keys[position];
@@ -206,10 +210,10 @@ impl SharedKeys {
         active.steps += 1;
         let key = Value::Int(active.key);
         if only_reads || rng.random() {
-            return Step::read(key);
+            return TransactionStep::read(key);
         }
         active.written += 1;
-        Step { action: self.write, key, value: Value::Int(active.written) }
+        TransactionStep { action: self.write, key, value: Value::Int(active.written) }
     }
 }
 
@@ -221,7 +225,8 @@ fn next_key(used: &AtomicI64) -> ActiveKey {
 fn final_reads(used: Arc<AtomicI64>) -> impl Iterator<Item = Op> + Send {
     let mut keys = used_keys(used);
     std::iter::from_fn(move || {
-        let steps: Vec<Step> = keys.by_ref().take(KEYS_PER_FINAL_READ).map(Step::read).collect();
+        let steps: Vec<TransactionStep> =
+            keys.by_ref().take(KEYS_PER_FINAL_READ).map(TransactionStep::read).collect();
         (!steps.is_empty()).then(|| transaction(&steps))
     })
 }

@@ -6,7 +6,7 @@ use labrys_history::{EventKind, Value};
 use labrys_seed::Seed;
 use labrys_workloads::WorkloadOptions;
 use labrys_workloads::testing::{Simulated, Simulation};
-use labrys_workloads::transactions::{Action, Step, steps_in};
+use labrys_workloads::transactions::{Action, TransactionStep, steps_in};
 
 use crate::support::{build, ok_at_the_third_attempt, run};
 
@@ -17,7 +17,7 @@ fn options() -> WorkloadOptions {
 }
 
 /// The steps of each transaction, in order.
-fn transactions(simulated: &Simulated) -> Vec<Vec<Step>> {
+fn transactions(simulated: &Simulated) -> Vec<Vec<TransactionStep>> {
     simulated.invocations().map(|event| steps_in(&event.value).expect("a transaction")).collect()
 }
 
@@ -41,7 +41,9 @@ fn a_value_is_written_once_and_a_key_is_replaced_after_its_steps() {
     for (name, write) in NAMES.into_iter().zip([Action::Append, Action::Write]) {
         let mut written: BTreeSet<(Value, Value)> = BTreeSet::new();
         let mut steps_of_key: BTreeMap<Value, u64> = BTreeMap::new();
-        for Step { action, key, value } in transactions(&run(name, &options())).into_iter().flatten() {
+        for TransactionStep { action, key, value } in
+            transactions(&run(name, &options())).into_iter().flatten()
+        {
             *steps_of_key.entry(key.clone()).or_default() += 1;
             if action != Action::Read {
                 assert_eq!(action, write);
@@ -57,7 +59,9 @@ fn a_value_is_written_once_and_a_key_is_replaced_after_its_steps() {
 #[test]
 fn there_are_always_two_keys_for_a_transaction_to_access() {
     let all = transactions(&run("list-append", &WorkloadOptions { key_count: 1, ..options() }));
-    let keys = |steps: &[Step]| steps.iter().map(|step| step.key.clone()).collect::<BTreeSet<Value>>().len();
+    let keys = |steps: &[TransactionStep]| {
+        steps.iter().map(|step| step.key.clone()).collect::<BTreeSet<Value>>().len()
+    };
     assert!(all.iter().any(|steps| keys(steps) == 2));
 }
 

@@ -10,11 +10,11 @@ use labrys_store_simulator::diagram;
 use labrys_store_simulator::scenario::{SCENARIOS, Scenario};
 
 // The options of the runs in the screenshots.
-const STALE_READ: &str = "--swarm false --checks black-box --nodes 3 --rate 200 --time-limit 6s --unique-values true --seed 1 \
+const STALE_READ: &str = "black-box.toml --swarm false --nodes 3 --rate 200 --time-limit 6s --unique-values true --seed 1 \
     --defect local-leader-read --option check-quorum=false --nemesis partition:leader=1s";
 const WRITE_SKEW: &str =
     "--swarm false --workload list-append --defect txn-commit-skips-read-check --time-limit 5s --seed 1";
-const SERIES: &str = "--swarm false --name nightly --checks black-box --rate 100 --time-limit 6s --test-count 12 --keep-going \
+const SERIES: &str = "black-box.toml --swarm false --name nightly --rate 100 --time-limit 6s --test-count 12 --keep-going \
     --defect local-leader-read --nemesis partition=1s,pause=1s";
 
 #[derive(clap::Subcommand)]
@@ -44,6 +44,7 @@ fn screenshots() -> anyhow::Result<()> {
     let images = Path::new("docs/images").canonicalize()?;
     // Reports show paths relative to the working directory.
     std::env::set_current_dir(temporary.path())?;
+    std::fs::write("black-box.toml", "checks = 'black-box'")?;
     let mut browser = Browser::start(1300, 1000);
     let mut take = |options: &str, page: &str, pictures: &[(&str, &str, &str)]| {
         labrys(&["sim"].into_iter().chain(options.split(' ')).collect::<Vec<_>>())?;

@@ -1,6 +1,6 @@
 //! The models `list-append` and `rw-register`: transactions on lists and on registers.
 
-use labrys_history::{Completion, Operation, Step, Value};
+use labrys_history::{Completion, MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::DataModel;
@@ -88,13 +88,13 @@ impl DataModel {
             } else {
                 operation.value()
             };
-            for write in Step::all_in(steps).filter(|step| step.f != "r") {
+            for write in MicroOp::all_in(steps).filter(|step| step.f != "r") {
                 written_at.entry((write.key, write.value)).or_insert(operation.invoked_at());
             }
         }
         operations.iter().any(|operation| {
             let Completion::Ok { value, .. } = operation.completion() else { return false };
-            Step::all_in(value).filter(|step| step.f == "r" && !step.value.is_nil()).any(|read| {
+            MicroOp::all_in(value).filter(|step| step.f == "r" && !step.value.is_nil()).any(|read| {
                 let values = match self {
                     DataModel::ListAppend => elements(read.value).unwrap_or_default(),
                     DataModel::RwRegister => std::slice::from_ref(read.value),

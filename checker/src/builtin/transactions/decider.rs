@@ -29,7 +29,7 @@ use super::accesses::{Accesses, Read};
 use super::consistency::{Level, Levels};
 use super::contradiction::{self, Describe, Orders};
 use super::findings::Findings;
-use super::history::{Action, INITIAL, NONE, Step, Transactions, end_of, sessions_of};
+use super::history::{Action, INITIAL, MicroOp, NONE, Transactions, end_of, sessions_of};
 use super::list_append::Lists;
 use super::rw_register::{Assumption, Registers};
 use super::seen::{self, Constraint, SessionOrders};
@@ -405,7 +405,7 @@ impl Describe for Transactions<'_> {
     }
 
     fn value(&self, operation: u32, key: u32) -> Option<&Value> {
-        let is_written = |step: &&Step<'_>| step.action == Action::Write && step.key == key;
+        let is_written = |step: &&MicroOp<'_>| step.action == Action::Write && step.key == key;
         let written = self.steps(operation).iter().rev().find(is_written);
         written.map(|step| step.value)
     }

@@ -9,7 +9,7 @@ use super::DataModel;
 use super::anomalies::Phenomenon;
 use super::cycles::{Cycle, Link};
 use super::graph::Dependency;
-use super::history::{Action, Outcome, Step, Transactions};
+use super::history::{Action, MicroOp, Outcome, Transactions};
 use crate::support::json::to_json;
 use crate::types::verdict::{Anomaly, InvolvedTransaction, IsolationAnomaly, TransactionDependency};
 
@@ -121,7 +121,7 @@ fn dependency(
     let Some(steps) = data_dependency(transactions, order, link.transaction, to, link.label) else {
         return because(format!("{later} depends on {earlier}"));
     };
-    let position = |transaction: u32, step: &Step<'_>| {
+    let position = |transaction: u32, step: &MicroOp<'_>| {
         transactions.steps(transaction).iter().take(STEPS_LIMIT).position(|other| std::ptr::eq(other, step))
     };
     let write = if link.label == Dependency::WriteRead { steps[0] } else { steps[1] };
@@ -141,7 +141,7 @@ fn data_dependency<'t>(
     from: u32,
     to: u32,
     label: Dependency,
-) -> Option<[&'t Step<'t>; 2]> {
+) -> Option<[&'t MicroOp<'t>; 2]> {
     let (first, second) = match label {
         Dependency::WriteRead => (Action::Write, Action::Read),
         Dependency::ReadWrite => (Action::Read, Action::Write),
@@ -163,7 +163,7 @@ fn sentence(
     transactions: &Transactions<'_>,
     label: Dependency,
     [earlier, later]: [&str; 2],
-    [first, second]: [&Step<'_>; 2],
+    [first, second]: [&MicroOp<'_>; 2],
 ) -> String {
     let (key, value) = (transactions.keys[second.key as usize], brief(second.value));
     let before = brief(first.value);

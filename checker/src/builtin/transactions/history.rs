@@ -58,7 +58,7 @@ pub(super) enum Action {
 
 /// A micro-operation.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Step<'h> {
+pub(super) struct MicroOp<'h> {
     pub action: Action,
     pub key: u32,
     /// The value read or written.
@@ -118,7 +118,7 @@ pub(super) struct Transactions<'h> {
     /// Indexed by key; empty for registers. Computed during parsing, while the lists are in the CPU cache.
     pub longest_reads: Vec<LongestRead<'h>>,
     pub versions: Vec<Version<'h>>,
-    steps: Vec<Step<'h>>,
+    steps: Vec<MicroOp<'h>>,
     /// The offset of each transaction's first step, and the total at the end.
     first_steps: Vec<u32>,
     key_numbers: FxHashMap<&'h Value, u32>,
@@ -216,7 +216,7 @@ impl<'h> Transactions<'h> {
                 }),
                 Action::Write => self.write(key, value, transaction, operations)?,
             };
-            self.steps.push(Step { action, key, value, version });
+            self.steps.push(MicroOp { action, key, value, version });
         }
         self.first_steps.push(self.steps.len() as u32);
         Ok(())
@@ -282,7 +282,7 @@ impl<'h> Transactions<'h> {
         let mut written = vec![(NONE, NONE); self.keys.len()];
         for transaction in 0..self.outcomes.len() as u32 {
             for position in self.positions(transaction) {
-                let Step { action, key, version, .. } = self.steps[position];
+                let MicroOp { action, key, version, .. } = self.steps[position];
                 // If a failed transaction was retried with the same value, the version belongs to only one of the attempts.
                 if action == Action::Read || self.versions[version as usize].writer != transaction {
                     continue;
@@ -300,7 +300,7 @@ impl<'h> Transactions<'h> {
     /// Resolves the version of each read.
     fn resolve_reads(&mut self) {
         for position in 0..self.steps.len() {
-            let Step { action, key, value, version } = self.steps[position];
+            let MicroOp { action, key, value, version } = self.steps[position];
             if action == Action::Write || version == INITIAL {
                 continue;
             }
@@ -353,7 +353,7 @@ impl<'h> Transactions<'h> {
     }
 
     /// Returns a transaction's micro-operations in order. Reads are included only if it committed.
-    pub fn steps(&self, transaction: u32) -> &[Step<'h>] {
+    pub fn steps(&self, transaction: u32) -> &[MicroOp<'h>] {
         &self.steps[self.positions(transaction)]
     }
 
@@ -414,7 +414,7 @@ impl<'h> Transactions<'h> {
     /// Returns the approximate memory in use.
     pub fn bytes(&self) -> usize {
         let of_version = size_of::<Version<'_>>() + 2 * size_of::<(&Value, u32)>();
-        self.steps.len() * size_of::<Step<'_>>()
+        self.steps.len() * size_of::<MicroOp<'_>>()
             + self.versions.len() * of_version
             + self.operations.len() * size_of::<Operation<'_>>()
     }

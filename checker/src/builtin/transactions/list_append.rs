@@ -22,7 +22,7 @@ use super::anomalies::Phenomenon;
 use super::explain::{VersionOrder, brief};
 use super::findings::Findings;
 use super::graph::{Dependency, Edges};
-use super::history::{Action, INITIAL, LongestRead, NONE, Outcome, Step, Transactions, Version, elements};
+use super::history::{Action, INITIAL, LongestRead, MicroOp, NONE, Outcome, Transactions, Version, elements};
 
 /// The position of a version that appears only in reads that contradict the longest one.
 const UNCLEAR: u32 = u32::MAX - 1;
@@ -89,7 +89,7 @@ impl Lists {
     }
 
     /// Returns the index in `order` just after the last element of a read.
-    fn after(&self, read: &Step<'_>) -> usize {
+    fn after(&self, read: &MicroOp<'_>) -> usize {
         match read.version {
             INITIAL => self.range_of(read.key).start,
             version => self.after[version as usize] as usize,
@@ -98,13 +98,13 @@ impl Lists {
 
     /// Returns the transaction that appended the last element of `read`, skipping the elements that `reader` appended itself.
     /// Returns [`INITIAL`] if there is none.
-    pub fn last_shown(&self, reader: u32, read: &Step<'_>) -> u32 {
+    pub fn last_shown(&self, reader: u32, read: &MicroOp<'_>) -> u32 {
         let shown = &self.order[self.range_of(read.key).start..self.after(read)];
         shown.iter().rev().copied().find(|writer| *writer != reader).unwrap_or(INITIAL)
     }
 
     /// Returns the transactions whose appends are known to precede this one, in order.
-    pub fn before(&self, append: &Step<'_>) -> &[u32] {
+    pub fn before(&self, append: &MicroOp<'_>) -> &[u32] {
         let known = self.writers(append.key);
         let position = match self.after[append.version as usize] {
             UNCLEAR => 0,
@@ -127,7 +127,7 @@ impl Lists {
         // An append depends on the previous append to its key. If the previous append is indeterminate, a committed append also
         // depends on the last committed append before it, which is cached here by key and position.
         let mut last_committed: FxHashMap<(u32, usize), Option<u32>> = FxHashMap::default();
-        let mut add_append = |writer: u32, append: &Step<'_>, edges: &mut Edges| {
+        let mut add_append = |writer: u32, append: &MicroOp<'_>, edges: &mut Edges| {
             let Some((&last, earlier)) = self.before(append).split_last() else { return };
             edges.add(last, writer, Dependency::on_write_of(last, transactions));
             if !transactions.is_committed(last) && transactions.is_committed(writer) {

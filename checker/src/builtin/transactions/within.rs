@@ -10,7 +10,7 @@ use super::DataModel;
 use super::anomalies::Phenomenon;
 use super::explain::brief;
 use super::findings::Findings;
-use super::history::{Action, INITIAL, NONE, Outcome, Step, Transactions, elements};
+use super::history::{Action, INITIAL, MicroOp, NONE, Outcome, Transactions, elements};
 
 /// A transaction's externally visible access to a key.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +92,7 @@ pub(super) fn accesses(
 }
 
 /// Returns whether an earlier read of the transaction returned the write at `position`.
-fn was_read(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) -> bool {
+fn was_read(data: DataModel, steps: &[MicroOp<'_>], position: u32, before: &[u32]) -> bool {
     let write = &steps[position as usize];
     let mut earlier = before[position as usize];
     while let Some(step) = steps.get(earlier as usize) {
@@ -105,7 +105,7 @@ fn was_read(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) 
 }
 
 /// Returns whether `read` shows `write`.
-fn has_seen(data: DataModel, read: &Step<'_>, write: &Step<'_>) -> bool {
+fn has_seen(data: DataModel, read: &MicroOp<'_>, write: &MicroOp<'_>) -> bool {
     match data {
         DataModel::ListAppend => elements(read.value).is_some_and(|elements| elements.contains(write.value)),
         DataModel::RwRegister => read.value == write.value,
@@ -156,7 +156,7 @@ fn check_read(
 }
 
 /// Returns whether the read at `position` is consistent with its transaction's earlier steps on the key.
-fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) -> bool {
+fn agrees(data: DataModel, steps: &[MicroOp<'_>], position: u32, before: &[u32]) -> bool {
     let read = &steps[position as usize];
     let mut earlier = before[position as usize];
     let Some(last) = steps.get(earlier as usize) else { return true };

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use labrys_history::{Completion, Operation, Text, Value};
 
 use super::WorkloadChecker;
-use super::findings::Findings;
+use super::violations::Violations;
 use crate::builtin::declaration::{Declaration, Detection, Inference, InitialValue, Keys, Property, Time};
 use crate::builtin::models::accounts::ACCOUNTS;
 use crate::builtin::models::{account, balances, without_balance, wrong_initial, wrong_result};
@@ -80,7 +80,11 @@ fn sum(balances: &[(Text, i64)]) -> i128 {
     balances.iter().map(|(_, balance)| i128::from(*balance)).sum()
 }
 
-fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    initial: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     let initial = &initial.of(None);
     let expected = "a sum such as 100, or the balances {0 50, 1 50}";
     let mut rules = Rules::of(initial).ok_or_else(|| wrong_initial(NAME, expected, initial))?;
@@ -99,14 +103,18 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
         let Completion::Ok { value, .. } = operation.completion() else { continue };
         let balances = balances(value)
             .ok_or_else(|| wrong_result(NAME, operation, "the balances {0 50, 1 50}", value))?;
-        findings.observe(1);
+        violations.observe(1);
         if let Some(account) = without_balance(value).iter().find(|account| !initially_nil.contains(account))
         {
-            findings.add(Anomaly::MissingBalance, &[operation], &format!("account {account} has no balance"));
+            violations.add(
+                Anomaly::MissingBalance,
+                &[operation],
+                &format!("account {account} has no balance"),
+            );
             continue;
         }
         if balances.is_empty() && has_transfer_before(operations, operation) {
-            findings.add(
+            violations.add(
                 Anomaly::MissingBalance,
                 &[operation],
                 "a read found no accounts after a successful transfer",
@@ -115,8 +123,8 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
         if balances.is_empty() && rules.total.is_none() {
             continue;
         }
-        if findings.is_final(operation) {
-            check_final_read(operations, operation, &balances, findings);
+        if violations.is_final(operation) {
+            check_final_read(operations, operation, &balances, violations);
         }
         let known = first_read.get_or_insert_with(|| balances.iter().map(|(name, _)| name.clone()).collect());
         let is_new = |(name, balance): &&(Text, i64)| {
@@ -127,7 +135,7 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
         {
             let message =
                 format!("account {name} is neither in the first read nor in any transfer, but has a balance");
-            findings.add(Anomaly::UnexpectedAccount, &[operation], &message);
+            violations.add(Anomaly::UnexpectedAccount, &[operation], &message);
         }
         let total = sum(&balances);
         rules.total.get_or_insert(total);
@@ -137,12 +145,12 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
         negatives.extend(negative.map(|(_, balance)| (operation, *balance)));
     }
     if let Some(expected) = rules.total {
-        check_totals(operations, totals, expected, findings);
+        check_totals(operations, totals, expected, violations);
     }
     // Negative balances come last, so that a read that also has a wrong total is reported for that.
     for (read, balance) in negatives {
         let allowed = "If that is allowed, use --initial '{:negative-balances true}'";
-        findings.add(
+        violations.add(
             Anomaly::NegativeBalance,
             &[read],
             &format!("an account had the balance {balance}. {allowed}"),
@@ -157,7 +165,7 @@ fn check_totals(
     operations: &[Operation<'_>],
     mut totals: Vec<(&Operation<'_>, i128)>,
     expected: i128,
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
     totals.sort_by_key(|(read, _)| read.completed_at());
     let first_wrong = totals.iter().position(|(_, total)| *total != expected);
@@ -176,7 +184,7 @@ fn check_totals(
             message += &hint;
             context.extend(named);
         }
-        findings.add_with_context(Anomaly::WrongTotal, &[read], &message, context);
+        violations.add_with_context(Anomaly::WrongTotal, &[read], &message, context);
     }
 }
 
@@ -247,7 +255,7 @@ fn check_final_read(
     operations: &[Operation<'_>],
     read: &Operation<'_>,
     found: &[(Text, i64)],
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
     for (name, initial) in balances(read.value()).unwrap_or_default() {
         let (mut least, mut most) = (i128::from(initial), i128::from(initial));
@@ -277,7 +285,7 @@ fn check_final_read(
             let message = format!(
                 "account {name} ended with {balance}, but the transfers leave it with {expected}{hint}"
             );
-            return findings.add_with_context(Anomaly::LostTransfer, &[read], &message, context);
+            return violations.add_with_context(Anomaly::LostTransfer, &[read], &message, context);
         }
     }
 }

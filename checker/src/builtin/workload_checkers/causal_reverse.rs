@@ -13,7 +13,7 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::WorkloadChecker;
-use super::findings::Findings;
+use super::violations::Violations;
 use crate::builtin::declaration::{Declaration, Detection, Function, InitialValue, Keys, Property, Time};
 use crate::builtin::inference::preexisting;
 use crate::builtin::models::{elements, wrong_argument, wrong_initial, wrong_result};
@@ -53,7 +53,11 @@ fn is_shown_by(operations: &[Operation<'_>]) -> bool {
         && operations.iter().all(|operation| operation.f() == "read" || writes_number(operation))
 }
 
-fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    initial: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     let initial_value = initial.of(None);
     let initial: FxHashSet<&Value> = elements(&initial_value)
         .ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", &initial_value))?
@@ -97,7 +101,7 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
                         }
                         _ => {
                             let message = format!("a read returned {value}, which had not been written");
-                            findings.add(Anomaly::UnexpectedElement, &[operation], &message);
+                            violations.add(Anomaly::UnexpectedElement, &[operation], &message);
                         }
                     }
                 }
@@ -105,7 +109,7 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
                 let Some(last) = observed.iter().max_by_key(|write| writes[**write].invoked_at()) else {
                     continue;
                 };
-                findings.observe(1);
+                violations.observe(1);
                 // The read must observe every write that completed before `last` was invoked.
                 let before = completed.partition_point(|(end, _)| *end < writes[*last].invoked_at());
                 if observed.iter().filter(|write| positions[**write] < before).count() == before {
@@ -119,7 +123,7 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
                     last.value(),
                     missing.value()
                 );
-                findings.add(Anomaly::CausalReverse, &[missing, last, operation], &message);
+                violations.add(Anomaly::CausalReverse, &[missing, last, operation], &message);
             }
             ("read", _) => {}
             _ => return Err(CAUSAL_REVERSE.unknown_function(operation).into()),

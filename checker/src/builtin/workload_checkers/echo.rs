@@ -11,7 +11,7 @@
 use labrys_history::{Completion, Operation};
 
 use super::WorkloadChecker;
-use super::findings::Findings;
+use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
@@ -36,16 +36,16 @@ pub(crate) static ECHO: Declaration = Declaration {
     not_checked: &[],
 };
 
-fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations) -> Result<(), CheckError> {
     for operation in operations {
         if operation.f() != "echo" {
             return Err(ECHO.unknown_function(operation).into());
         }
         let Completion::Ok { value: reply, .. } = operation.completion() else { continue };
-        findings.observe(1);
+        violations.observe(1);
         let request = operation.value();
         if reply != request && reply.get("echo") != Some(request) {
-            findings.add(
+            violations.add(
                 Anomaly::ImpossibleResult,
                 &[operation],
                 &format!("the echo of {request} was {reply}"),

@@ -16,8 +16,8 @@
 
 use labrys_history::{Completion, Operation, Value};
 
-use super::findings::Findings;
 use super::is_marked_final;
+use super::violations::Violations;
 use super::{FINAL_FIELDS, WorkloadChecker};
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
@@ -76,28 +76,32 @@ impl std::fmt::Display for Range {
     }
 }
 
-fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    initial: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     let counter = Counter::with_initial(&initial.of(None))?;
     let Calls { updates, reads } = Calls::of(operations)?;
     let possible = possible_totals(counter.init(), &updates);
     for &(read, total) in &reads {
-        findings.observe(1);
+        violations.observe(1);
         let range = possible[begun_before(read, &updates)];
         if !range.contains(total) {
-            findings.add(
+            violations.add(
                 Anomaly::UnwrittenValue,
                 &[read],
                 &format!("a read returned {total}, but the updates until then allow only {range}"),
             );
         } else if is_marked_final(read) {
-            check_final_read(read, total, counter.init(), (&updates, &reads), findings);
+            check_final_read(read, total, counter.init(), (&updates, &reads), violations);
         }
     }
     let mut totals = reads.iter().filter(|(read, _)| is_marked_final(read)).map(|(_, total)| total);
     if let Some((first, other)) =
         totals.next().and_then(|first| Some((first, totals.find(|other| *other != first)?)))
     {
-        findings.mark_unknown(format!(
+        violations.mark_unknown(format!(
             "convergence was not observed: final reads returned both {first} and {other}"
         ));
     }
@@ -105,7 +109,7 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
         |read: &Operation<'_>| matches!(read.completion(), Completion::Ok { value: Value::Int(_), .. });
     let mut last = operations.iter().filter(|operation| is_marked_final(operation)).peekable();
     if last.peek().is_none() || !last.all(has_result) {
-        findings.mark_unknown("convergence was not observed: it needs reads with the field `final`, and all of them must succeed".to_owned());
+        violations.mark_unknown("convergence was not observed: it needs reads with the field `final`, and all of them must succeed".to_owned());
     }
     Ok(())
 }
@@ -211,7 +215,7 @@ fn check_final_read(
     total: i64,
     initial: i128,
     (updates, reads): (Numbers<'_, '_>, Numbers<'_, '_>),
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
     let is_before = |operation: &Operation<'_>| precedes(operation, read);
     let expected = final_totals(initial, read, updates);
@@ -223,13 +227,13 @@ fn check_final_read(
         .filter(|(other, _)| !is_marked_final(other) && is_before(other))
         .max_by_key(|(_, total)| *total);
     if !expected.contains(total) {
-        findings.add(
+        violations.add(
             Anomaly::LostWrite,
             &[read],
             &format!("a final read returned {total}, but the updates add up to {expected}"),
         );
-    } else if !is_subset_sum(i128::from(total) - expected.0, &optional, findings) {
-        findings.add(
+    } else if !is_subset_sum(i128::from(total) - expected.0, &optional, violations) {
+        violations.add(
             Anomaly::LostWrite,
             &[read],
             &format!(
@@ -239,7 +243,7 @@ fn check_final_read(
     } else if let Some((other, higher)) =
         earlier.filter(|(_, higher)| *higher > total && updates.iter().all(|(_, amount)| *amount >= 0))
     {
-        findings.add(
+        violations.add(
             Anomaly::DivergingReads,
             &[other, read],
             &format!("a final read returned {total}, but an earlier read returned {higher}"),
@@ -249,7 +253,7 @@ fn check_final_read(
 
 /// Returns whether some of `amounts`, none of which is negative, add up to `target`. If there are too many distinct sums to tell, marks the
 /// verdict as unknown and returns true.
-fn is_subset_sum(target: i128, amounts: &[i128], findings: &mut Findings) -> bool {
+fn is_subset_sum(target: i128, amounts: &[i128], violations: &mut Violations) -> bool {
     const MAX_RANGES: usize = 10_000;
     // With small amounts first, the sums usually merge into a few ranges.
     let mut amounts = amounts.to_vec();
@@ -268,7 +272,7 @@ fn is_subset_sum(target: i128, amounts: &[i128], findings: &mut Findings) -> boo
             is_adjacent
         });
         if all.len() > MAX_RANGES {
-            findings.mark_unknown(
+            violations.mark_unknown(
                 "the indeterminate updates allow too many distinct totals to check the final reads"
                     .to_owned(),
             );

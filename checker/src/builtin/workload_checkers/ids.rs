@@ -12,7 +12,7 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::WorkloadChecker;
-use super::findings::Findings;
+use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
@@ -58,7 +58,7 @@ pub(crate) static MONOTONIC_IDS: Declaration = Declaration {
 fn generated<'o, 'h>(
     model: &Declaration,
     operations: &'o [Operation<'h>],
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) -> Result<Vec<(&'o Operation<'h>, &'h Value)>, CheckError> {
     let mut generated = Vec::new();
     for operation in operations {
@@ -67,7 +67,7 @@ fn generated<'o, 'h>(
         }
         match operation.completion() {
             Completion::Ok { value: Value::Nil, .. } => {
-                findings.add(Anomaly::MissingId, &[operation], "generate succeeded without an ID")
+                violations.add(Anomaly::MissingId, &[operation], "generate succeeded without an ID")
             }
             Completion::Ok { value, .. } => generated.push((operation, value)),
             _ => {}
@@ -80,14 +80,14 @@ fn generated<'o, 'h>(
 fn check_uniqueness(
     operations: &[Operation<'_>],
     _: &Initial,
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) -> Result<(), CheckError> {
-    let generated = generated(&UNIQUE_IDS, operations, findings)?;
-    findings.observe(generated.len());
+    let generated = generated(&UNIQUE_IDS, operations, violations)?;
+    violations.observe(generated.len());
     let mut by_id: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for (operation, id) in generated {
         if let Some(first) = by_id.insert(id, operation) {
-            findings.add(Anomaly::DuplicateId, &[first, operation], &format!("{id} was generated twice"));
+            violations.add(Anomaly::DuplicateId, &[first, operation], &format!("{id} was generated twice"));
         }
     }
     Ok(())
@@ -95,9 +95,13 @@ fn check_uniqueness(
 
 /// Reports duplicate IDs, and IDs that are out of order. An ID must be greater than every ID that was returned before its
 /// operation was invoked.
-fn check_order(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
-    let generated = generated(&MONOTONIC_IDS, operations, findings)?;
-    findings.observe(generated.len());
+fn check_order(
+    operations: &[Operation<'_>],
+    _: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
+    let generated = generated(&MONOTONIC_IDS, operations, violations)?;
+    violations.observe(generated.len());
     let end = |(number, (operation, _)): (usize, &(&Operation<'_>, &Value))| {
         operation.completed_at().map(|end| (end, number))
     };
@@ -117,9 +121,9 @@ fn check_order(operations: &[Operation<'_>], _: &Initial, findings: &mut Finding
             before.checked_sub(1).map(|last| generated[greatest[last]]).filter(|(_, earlier)| *earlier >= id);
         if let Some((first, other)) = not_less {
             let message = format!("{id} was generated after {other}");
-            findings.add(Anomaly::NonMonotonicId, &[first, operation], &message);
+            violations.add(Anomaly::NonMonotonicId, &[first, operation], &message);
         } else if let Some(first) = duplicate {
-            findings.add(Anomaly::DuplicateId, &[first, operation], &format!("{id} was generated twice"));
+            violations.add(Anomaly::DuplicateId, &[first, operation], &format!("{id} was generated twice"));
         }
     }
     Ok(())

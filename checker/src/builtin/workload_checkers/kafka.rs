@@ -37,7 +37,7 @@ use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
 
 use super::WorkloadChecker;
-use super::findings::Findings;
+use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
@@ -237,7 +237,7 @@ impl<'h> Logs<'h> {
     }
 
     /// Reports each `fetch` that skipped the first record at or after its offset. All accesses must be to the same log.
-    fn check_fetches(&self, operations: &[Operation<'_>], findings: &mut Findings) {
+    fn check_fetches(&self, operations: &[Operation<'_>], violations: &mut Violations) {
         let mut offsets: Vec<i64> = self.accesses.iter().filter_map(|access| access.offset).collect();
         offsets.sort_unstable();
         for accesses in self.accesses.chunk_by(|a, b| a.operation == b.operation) {
@@ -250,7 +250,7 @@ impl<'h> Logs<'h> {
                 .get(offsets.partition_point(|offset| *offset < from))
                 .filter(|offset| **offset < first)
             {
-                findings.add(
+                violations.add(
                     Anomaly::SkippedRecord,
                     &[fetch],
                     &format!(
@@ -266,7 +266,7 @@ impl<'h> Logs<'h> {
     }
 
     /// Ranks the records of each log by offset. Reports `inconsistent-offset` and `duplicated`.
-    fn rank_records(&mut self, operations: &[Operation<'_>], findings: &mut Findings) {
+    fn rank_records(&mut self, operations: &[Operation<'_>], violations: &mut Violations) {
         let of_access = |access: &Access| {
             Some((self.records[access.record].log, access.offset?, access.record, access.operation))
         };
@@ -282,7 +282,7 @@ impl<'h> Logs<'h> {
                         "offset {} of log {} holds both {one} and {other}",
                         first.1, self.names[first.0]
                     );
-                    findings.add(
+                    violations.add(
                         Anomaly::InconsistentOffset,
                         &[&operations[first.3], &operations[second.3]],
                         &message,
@@ -292,7 +292,7 @@ impl<'h> Logs<'h> {
                     if self.records[*record].rank.is_some() {
                         let record = self.describe(&self.records[*record]);
                         let message = format!("{record} appears again at offset {offset}");
-                        findings.add(Anomaly::DuplicateRecord, &[&operations[*operation]], &message);
+                        violations.add(Anomaly::DuplicateRecord, &[&operations[*operation]], &message);
                     } else {
                         self.records[*record].rank = Some(rank);
                     }
@@ -302,7 +302,7 @@ impl<'h> Logs<'h> {
     }
 
     /// Compares sends with polls. Reports `lost`, `aborted-read` and `unexpected`.
-    fn check_delivery(&self, operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) {
+    fn check_delivery(&self, operations: &[Operation<'_>], initial: &Initial, violations: &mut Violations) {
         // For each log, the highest rank that was polled.
         let mut last = vec![None; self.names.len()];
         for record in self.records.iter().filter(|record| record.polled_by.is_some()) {
@@ -320,7 +320,7 @@ impl<'h> Logs<'h> {
             if let Some(poll) = record.polled_by {
                 let is_new = record.rank.is_some_and(|rank| rank >= first_sent[record.log]);
                 let initial = if is_new { &empty } else { initial };
-                self.check_sender(record, poll, operations, initial, findings);
+                self.check_sender(record, poll, operations, initial, violations);
                 continue;
             }
             let is_acknowledged =
@@ -329,8 +329,8 @@ impl<'h> Logs<'h> {
             if record.rank.is_some() && record.rank < last[record.log] {
                 let message =
                     format!("{} was sent and never polled, but later records were", self.describe(record));
-                findings.add_missing(
-                    findings.is_finished,
+                violations.add_missing(
+                    violations.is_finished,
                     Anomaly::LostRecord,
                     &[&operations[send]],
                     &message,
@@ -339,9 +339,9 @@ impl<'h> Logs<'h> {
                 unseen += 1;
             }
         }
-        findings.count("unseen", unseen);
+        violations.count("unseen", unseen);
         if unseen > 0 {
-            findings.mark_unknown(format!(
+            violations.mark_unknown(format!(
                 "acknowledged records that may be lost, because neither they nor later ones of their logs were polled: {unseen}. \
                  Poll each log to its end before the test ends"
             ));
@@ -356,7 +356,7 @@ impl<'h> Logs<'h> {
         poll: usize,
         operations: &[Operation<'_>],
         initial: &Initial,
-        findings: &mut Findings,
+        violations: &mut Violations,
     ) {
         let had_begun = |began: u64| Some(began) <= operations[poll].completed_at();
         if record.first_sent_at.is_some_and(had_begun) {
@@ -366,7 +366,7 @@ impl<'h> Logs<'h> {
         let (message, involved) = match record.sent_by {
             Some(send) if record.attempts == 0 && had_begun(operations[send].invoked_at()) => {
                 let message = format!("{description} was polled, but its send failed");
-                findings.add(Anomaly::G1a, &[&operations[send], &operations[poll]], &message);
+                violations.add(Anomaly::G1a, &[&operations[send], &operations[poll]], &message);
                 return;
             }
             Some(send) => {
@@ -379,13 +379,13 @@ impl<'h> Logs<'h> {
             // It may be an initial record.
             Initial::Unknown => {}
             Initial::Value(_) | Initial::ByKey(_) => {
-                findings.add(Anomaly::UnexpectedRecord, &involved, &message)
+                violations.add(Anomaly::UnexpectedRecord, &involved, &message)
             }
         }
     }
 
     /// Reports `precommitted-read` and `G1c`.
-    fn check_transactions(&self, operations: &[Operation<'_>], findings: &mut Findings) {
+    fn check_transactions(&self, operations: &[Operation<'_>], violations: &mut Violations) {
         let mut reads = Vec::new();
         for access in self.accesses.iter().filter(|access| access.poll.is_some()) {
             let record = &self.records[access.record];
@@ -396,7 +396,7 @@ impl<'h> Logs<'h> {
             let Some(send) = record.sent_by else { continue };
             if send == access.operation {
                 let message = format!("a transaction sent {}, and polled it too", self.describe(record));
-                findings.add(Anomaly::PrecommittedRead, &[&operations[send]], &message);
+                violations.add(Anomaly::PrecommittedRead, &[&operations[send]], &message);
             }
             reads.push((send, access.operation));
         }
@@ -406,13 +406,13 @@ impl<'h> Logs<'h> {
                 "{} transactions form a cycle in which each polled a record that the previous one sent",
                 cycle.len()
             );
-            findings.add(Anomaly::G1c, &involved, &message);
+            violations.add(Anomaly::G1c, &involved, &message);
         }
     }
 
     /// Checks the order of each process's polls and sends. Reports `skipped`, `reordered` and
     /// `reordered-send`.
-    fn check_process_order(&self, operations: &[Operation<'_>], findings: &mut Findings) {
+    fn check_process_order(&self, operations: &[Operation<'_>], violations: &mut Violations) {
         let may_rebalance = operations.iter().any(|operation| operation.f() == "subscribe");
         let mut accesses = self.accesses.iter().peekable();
         // The last access for each (process, log, is a send).
@@ -463,7 +463,7 @@ impl<'h> Logs<'h> {
                         "process {process} sent {first} and then {second}, which got a smaller offset"
                     ),
                 };
-                findings.add(kind, &[&operations[before.operation], operation], &message);
+                violations.add(kind, &[&operations[before.operation], operation], &message);
             }
         }
     }
@@ -515,14 +515,18 @@ fn logs_of<'h>(operations: &[Operation<'h>]) -> Result<Logs<'h>, CheckError> {
     Ok(logs)
 }
 
-fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    initial: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     let mut logs = logs_of(operations)?;
-    findings.observe(logs.polls);
-    logs.rank_records(operations, findings);
+    violations.observe(logs.polls);
+    logs.rank_records(operations, violations);
     // A skipped record is often lost too. The skip is reported first, because it shows where the record went missing.
-    logs.check_process_order(operations, findings);
-    logs.check_delivery(operations, initial, findings);
-    logs.check_fetches(operations, findings);
-    logs.check_transactions(operations, findings);
+    logs.check_process_order(operations, violations);
+    logs.check_delivery(operations, initial, violations);
+    logs.check_fetches(operations, violations);
+    logs.check_transactions(operations, violations);
     Ok(())
 }

@@ -11,11 +11,11 @@
 //! example, one sees x but not y, one y but not z, and one z but not x. The `rw-register` model reports the same anomaly as
 //! `G-nonadjacent-item` if the history contains the writes. O(n) on a valid history, where n counts the keys of all reads.
 
-use labrys_history::{Completion, Operation, Step, Value};
+use labrys_history::{Completion, MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::WorkloadChecker;
-use super::findings::Findings;
+use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Property, Time,
 };
@@ -55,7 +55,7 @@ fn reads_of(transaction: &Value) -> Option<Vec<(&Value, &Value)>> {
     transaction.as_sequence()?.iter().map(read).collect()
 }
 
-fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations) -> Result<(), CheckError> {
     let mut keys: Vec<&Value> = Vec::new();
     let mut numbers: FxHashMap<&Value, usize> = FxHashMap::default();
     let mut values: FxHashMap<&Value, &Value> = FxHashMap::default();
@@ -67,13 +67,13 @@ fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> 
             return Err(LONG_FORK.unknown_function(operation).into());
         }
         let Completion::Ok { value, .. } = operation.completion() else { continue };
-        if !value.as_sequence().is_some_and(|steps| steps.iter().all(|step| Step::parse(step).is_some())) {
+        if !value.as_sequence().is_some_and(|steps| steps.iter().all(|step| MicroOp::parse(step).is_some())) {
             return Err(
                 wrong_result(LONG_FORK.name, operation, "micro-operations [[f key value] …]", value).into()
             );
         }
         let Some(reads) = reads_of(value).filter(|reads| reads.len() > 1) else { continue };
-        findings.observe(reads.iter().filter(|(_, value)| !value.is_nil()).count());
+        violations.observe(reads.iter().filter(|(_, value)| !value.is_nil()).count());
         for (key, value) in reads {
             let next = keys.len();
             let number = *numbers.entry(key).or_insert(next);
@@ -93,13 +93,13 @@ fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> 
         }
     }
     for cycle in shortest_cycles(operations.len() + keys.len(), &observed, &missed) {
-        report(&cycle, operations, &keys, findings);
+        report(&cycle, operations, &keys, violations);
     }
     Ok(())
 }
 
 /// Reports a cycle of alternating reads and writes.
-fn report(cycle: &[usize], operations: &[Operation<'_>], keys: &[&Value], findings: &mut Findings) {
+fn report(cycle: &[usize], operations: &[Operation<'_>], keys: &[&Value], violations: &mut Violations) {
     let key = |position: usize| keys[cycle[position % cycle.len()] - operations.len()];
     let (mut involved, mut seen) = (Vec::new(), Vec::new());
     for (position, number) in cycle.iter().enumerate() {
@@ -108,5 +108,5 @@ fn report(cycle: &[usize], operations: &[Operation<'_>], keys: &[&Value], findin
         involved.push(operation);
         seen.push(format!("the write to key {before} but not the write to key {after}"));
     }
-    findings.add(Anomaly::LongFork, &involved, &format!("one read saw {}", seen.join("; another saw ")));
+    violations.add(Anomaly::LongFork, &involved, &format!("one read saw {}", seen.join("; another saw ")));
 }

@@ -8,12 +8,12 @@ pub(crate) mod bank;
 pub(crate) mod causal_reverse;
 pub(crate) mod echo;
 pub(crate) mod eventual_counter;
-mod findings;
 pub(crate) mod ids;
 pub(crate) mod kafka;
 pub(crate) mod long_fork;
 pub(crate) mod set_full;
 pub(crate) mod total_queue;
+mod violations;
 pub(crate) mod write_skew;
 
 use labrys_history::{EventKind, History, Operation, Process, Value};
@@ -23,7 +23,7 @@ use crate::run::invariants::RUN_COMPLETED;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::initial::{Candidates, Initial};
 use crate::types::verdict::{CheckVerdict, Validity};
-use findings::Findings;
+use violations::Violations;
 
 /// The spellings of the field that marks a final read.
 const FINAL_FIELDS: &[&str] = &["final", "final?"];
@@ -60,7 +60,7 @@ fn has_final_phase(history: &History) -> bool {
 }
 
 /// Checks the operations on one independent key, given its initial value.
-type Check = fn(&[Operation<'_>], &Initial, &mut Findings) -> Result<(), CheckError>;
+type Check = fn(&[Operation<'_>], &Initial, &mut Violations) -> Result<(), CheckError>;
 
 /// The checker of a workload, with its initial state.
 struct WorkloadChecker {
@@ -79,24 +79,24 @@ impl WorkloadChecker {
         &self,
         operations: &[Operation<'_>],
         candidates: Candidates,
-        findings: &mut Findings,
+        violations: &mut Violations,
     ) -> Result<(), CheckError> {
         let likeliest = candidates.values.first().cloned().unwrap_or_default();
         for value in std::iter::once(Value::Nil).chain(candidates.values) {
-            let (initial, mut trial) = (Initial::Value(value), Findings::default());
-            (trial.recovered_at, trial.is_finished) = (findings.recovered_at, findings.is_finished);
+            let (initial, mut trial) = (Initial::Value(value), Violations::default());
+            (trial.recovered_at, trial.is_finished) = (violations.recovered_at, violations.is_finished);
             (self.check)(operations, &initial, &mut trial)?;
             if trial.verdict(self.model.name).validity != Validity::Invalid {
-                return (self.check)(operations, &initial, findings);
+                return (self.check)(operations, &initial, violations);
             }
         }
         if candidates.is_complete {
-            return (self.check)(operations, &Initial::Value(likeliest), findings);
+            return (self.check)(operations, &Initial::Value(likeliest), violations);
         }
-        findings.mark_unknown(
+        violations.mark_unknown(
             "there are too many possible initial values to try. Give the right one with --initial".to_owned(),
         );
-        findings.observe(1);
+        violations.observe(1);
         Ok(())
     }
 }
@@ -107,9 +107,9 @@ impl Checker for WorkloadChecker {
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let mut findings = Findings::default();
-        findings.recovered_at = crate::types::observer::recovery(history).map(|(event, _)| event.index);
-        findings.is_finished = match context.finished {
+        let mut violations = Violations::default();
+        violations.recovered_at = crate::types::observer::recovery(history).map(|(event, _)| event.index);
+        violations.is_finished = match context.finished {
             Some(finished) => finished,
             None if history.named(Process::OBSERVER).next().is_some() => {
                 RUN_COMPLETED.check(history, context)?.validity == Validity::Valid
@@ -117,15 +117,15 @@ impl Checker for WorkloadChecker {
             None => has_final_phase(history),
         };
         for (key, operations) in history.by_key() {
-            findings.key = key.map(Value::to_string);
+            violations.key = key.map(Value::to_string);
             if let (Initial::Unknown, Inference::Candidates { candidates, .. }) =
                 (&self.initial, self.model.inference)
             {
-                self.check_unknown(&operations, candidates(&operations), &mut findings)?;
+                self.check_unknown(&operations, candidates(&operations), &mut violations)?;
             } else {
-                (self.check)(&operations, &self.initial.under(key), &mut findings)?;
+                (self.check)(&operations, &self.initial.under(key), &mut violations)?;
             }
         }
-        Ok(findings.verdict(self.model.name))
+        Ok(violations.verdict(self.model.name))
     }
 }

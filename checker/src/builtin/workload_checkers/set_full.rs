@@ -29,8 +29,8 @@
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
-use super::findings::Findings;
 use super::is_marked_final;
+use super::violations::Violations;
 use super::{FINAL_FIELDS, WorkloadChecker};
 use crate::builtin::declaration::{Declaration, Detection, Function, InitialValue, Keys, Property, Time};
 use crate::builtin::inference::preexisting;
@@ -53,7 +53,7 @@ pub(crate) static SET_FULL: Declaration = Declaration {
         checker: |initial| {
             WorkloadChecker::boxed(
                 &SET_FULL,
-                |operations, initial, findings| check(SET, operations, initial, findings),
+                |operations, initial, violations| check(SET, operations, initial, violations),
                 initial,
             )
         },
@@ -76,7 +76,7 @@ pub(crate) static RECORD_APPEND: Declaration = Declaration {
         checker: |initial| {
             WorkloadChecker::boxed(
                 &RECORD_APPEND,
-                |operations, initial, findings| check(FILE, operations, initial, findings),
+                |operations, initial, violations| check(FILE, operations, initial, violations),
                 initial,
             )
         },
@@ -131,7 +131,7 @@ fn check(
     collection: Collection,
     operations: &[Operation<'_>],
     initial: &Initial,
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) -> Result<(), CheckError> {
     let model = collection.model;
     let (name, add) = (model.name, model.functions[0].names);
@@ -170,10 +170,10 @@ fn check(
             _ => return Err(model.unknown_function(operation).into()),
         }
     }
-    scan_reads(collection, &reads, &numbers, &mut states, findings);
+    scan_reads(collection, &reads, &numbers, &mut states, violations);
     find_last_reads(&mut reads, &numbers, &mut states);
     let marked = || operations.iter().filter(|operation| is_marked_final(operation));
-    classify(&states, marked().next().map(Operation::invoked_at), findings);
+    classify(&states, marked().next().map(Operation::invoked_at), violations);
     // No final read has to contain an element that was acknowledged after they began, so its loss would go unnoticed.
     let converged_at = marked().next().map(Operation::invoked_at);
     let is_late = |add: &Operation<'_>| {
@@ -185,13 +185,13 @@ fn check(
         element.present.is_none() || began(element.present) < began(element.absent)
     };
     if states.iter().any(|element| is_unconfirmed(element) && element.added.is_some_and(is_late)) {
-        findings.mark_unknown(
+        violations.mark_unknown(
             "convergence was not observed: an element was added after the final reads began, and the last read lacks it"
                 .to_owned(),
         );
     }
     if marked().any(|read| end(read).is_none()) {
-        findings.mark_unknown(
+        violations.mark_unknown(
             "convergence was not observed: a read with the field `final` did not succeed".to_owned(),
         );
     }
@@ -207,20 +207,20 @@ fn scan_reads(
     reads: &[Read<'_, '_>],
     numbers: &FxHashMap<&Value, usize>,
     states: &mut [Element<'_, '_>],
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
     let mut returned_by = vec![usize::MAX; states.len()];
     for (number, (read, result)) in reads.iter().enumerate() {
-        findings.observe(result.len());
+        violations.observe(result.len());
         for value in result.iter().filter(|value| !(may_repeat && value.is_nil())) {
             let had_begun = |element: &&usize| Some(states[**element].began) <= read.completed_at();
             let Some(&element) = numbers.get(value).filter(had_begun) else {
                 let message = format!("a read returned {value}, which had not been added");
-                findings.add(Anomaly::UnexpectedElement, &[read], &message);
+                violations.add(Anomaly::UnexpectedElement, &[read], &message);
                 continue;
             };
             if std::mem::replace(&mut returned_by[element], number) == number && !may_repeat {
-                findings.add(Anomaly::DuplicateElement, &[read], &format!("a read returned {value} twice"));
+                violations.add(Anomaly::DuplicateElement, &[read], &format!("a read returned {value} twice"));
             }
             // A record whose append was not acknowledged may stay on some replicas only.
             let known = &mut states[element].known;
@@ -258,7 +258,7 @@ fn find_last_reads<'o, 'h>(
 }
 
 /// Classifies each element. `converged_at` is the invocation of the first read with the field `final`.
-fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mut Findings) {
+fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, violations: &mut Violations) {
     let (mut stable, mut stale, mut never_read) = (0, 0, 0);
     let mut latencies_ns = Vec::new();
     for Element { value, added, known, present, absent, .. } in states {
@@ -273,7 +273,7 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mu
             {
                 let operations: Vec<&Operation<'_>> =
                     added.iter().chain(present).chain([missed_by]).copied().collect();
-                findings.add(
+                violations.add(
                     Anomaly::DivergingReads,
                     &operations,
                     &format!("{value} is in one final read, but is missing from another"),
@@ -282,12 +282,12 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mu
             // No final read has succeeded, which the caller reports.
             Some(_) if began(present) < began(absent) && began(absent) < converged_at => {}
             Some(missed_by) if is_due && began(present) < began(absent) => {
-                let are_final = converged_at.is_some() || findings.is_finished;
+                let are_final = converged_at.is_some() || violations.is_finished;
                 let last = if are_final { "final" } else { "last" };
                 let origin = if added.is_some() { "was added" } else { "was in the initial state" };
                 let message = format!("{value} {origin}, but is missing from the {last} reads");
                 let operations: Vec<&Operation<'_>> = added.iter().chain([missed_by]).copied().collect();
-                findings.add_missing(are_final, Anomaly::LostWrite, &operations, &message);
+                violations.add_missing(are_final, Anomaly::LostWrite, &operations, &message);
             }
             Some(missed_by) => {
                 stale += 1;
@@ -297,14 +297,14 @@ fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mu
             None => stable += 1,
         }
     }
-    findings.count("stable", stable + stale);
-    findings.leave_unchecked("stale", stale, |elements| {
+    violations.count("stable", stable + stale);
+    violations.leave_unchecked("stale", stale, |elements| {
         format!(
             "how soon elements appear: reads missed {elements} of them at first (--model set forbids that)"
         )
     });
-    findings.leave_unchecked("never-read", never_read, |elements| {
+    violations.leave_unchecked("never-read", never_read, |elements| {
         format!("elements that no later read could have returned: {elements}")
     });
-    findings.latencies("stale-latencies-ms", latencies_ns);
+    violations.latencies("stale-latencies-ms", latencies_ns);
 }

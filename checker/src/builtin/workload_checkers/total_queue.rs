@@ -11,7 +11,7 @@
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
-use super::findings::Findings;
+use super::violations::Violations;
 use super::{FINAL_FIELDS, WorkloadChecker, is_marked_final};
 use crate::builtin::declaration::{Declaration, Detection, InitialValue, Keys, Property, Time};
 use crate::builtin::inference::preexisting;
@@ -85,7 +85,11 @@ impl<'o, 'h> Values<'o, 'h> {
     }
 }
 
-fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(
+    operations: &[Operation<'_>],
+    initial: &Initial,
+    violations: &mut Violations,
+) -> Result<(), CheckError> {
     let queue = Queue::default();
     let mut values = Values::with_initial(&initial.of(None))?;
     let mut unknown = 0;
@@ -125,38 +129,38 @@ fn check(operations: &[Operation<'_>], initial: &Initial, findings: &mut Finding
     let values = values.counts;
     let missing: usize =
         values.iter().map(|(_, counts)| counts.enqueued.saturating_sub(counts.dequeued)).sum();
-    findings.leave_unchecked("dequeues-of-unknown-outcome", unknown, |dequeues| {
+    violations.leave_unchecked("dequeues-of-unknown-outcome", unknown, |dequeues| {
         format!("missing values that dequeues of unknown outcome may have removed: up to {dequeues}")
     });
-    let are_final = findings.is_finished || operations.iter().any(is_marked_final);
+    let are_final = violations.is_finished || operations.iter().any(is_marked_final);
     let is_drained = empty_at > enqueued_until && unconfirmed == 0;
     if missing > unknown && !is_drained {
-        findings.mark_unknown(format!(
+        violations.mark_unknown(format!(
             "{missing} values were not dequeued, but the queue was not drained. Dequeue until it is empty"
         ));
     }
     for (value, counts) in &values {
         let last: Vec<&Operation<'_>> = counts.last.into_iter().collect();
-        findings.observe(counts.dequeued);
+        violations.observe(counts.dequeued);
         let attempts = counts.enqueued + counts.maybe_enqueued;
         if attempts == 0
             || counts.first_dequeue.is_some_and(|first_dequeue| Some(first_dequeue) < counts.first_enqueue)
         {
             let when = if attempts == 0 { "but never enqueued" } else { "before it was enqueued" };
-            findings.add(Anomaly::UnexpectedElement, &last, &format!("{value} was dequeued {when}"));
+            violations.add(Anomaly::UnexpectedElement, &last, &format!("{value} was dequeued {when}"));
         } else if counts.dequeued > attempts {
-            findings.leave_unchecked("duplicated", counts.dequeued - attempts, |values| {
+            violations.leave_unchecked("duplicated", counts.dequeued - attempts, |values| {
                 format!("duplicate deliveries, which this model allows: {values}")
             });
         } else if counts.dequeued < counts.enqueued && missing > unknown && is_drained {
-            findings.add_missing(
+            violations.add_missing(
                 are_final,
                 Anomaly::LostMessage,
                 &last,
                 &format!("{value} was enqueued but never dequeued"),
             );
         } else if counts.dequeued > counts.enqueued {
-            findings.count("recovered", counts.dequeued - counts.enqueued);
+            violations.count("recovered", counts.dequeued - counts.enqueued);
         }
     }
     Ok(())

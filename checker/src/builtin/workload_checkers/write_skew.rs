@@ -10,7 +10,7 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::WorkloadChecker;
-use super::findings::Findings;
+use super::violations::Violations;
 use crate::builtin::declaration::{
     Declaration, Detection, Function, Inference, InitialValue, Keys, Mode, Property, Time,
 };
@@ -46,7 +46,7 @@ fn is_shown_by(operations: &[Operation<'_>]) -> bool {
 }
 
 /// Reports keys with more than one successful insert.
-fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> Result<(), CheckError> {
+fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations) -> Result<(), CheckError> {
     let mut inserted: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for operation in operations {
         if operation.f() != "insert" {
@@ -55,7 +55,7 @@ fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> 
         if !matches!(operation.completion(), Completion::Ok { .. }) {
             continue;
         }
-        findings.observe(1);
+        violations.observe(1);
         let key = match (operation.key(), operation.value().as_sequence()) {
             (Some(key), _) => key,
             (None, Some([key, pair])) if pair.as_sequence().is_some() => key,
@@ -63,7 +63,7 @@ fn check(operations: &[Operation<'_>], _: &Initial, findings: &mut Findings) -> 
         };
         if let Some(first) = inserted.insert(key, operation) {
             let message = "two transactions each saw no row and inserted one";
-            findings.add(Anomaly::WriteSkew, &[first, operation], message);
+            violations.add(Anomaly::WriteSkew, &[first, operation], message);
         }
     }
     Ok(())

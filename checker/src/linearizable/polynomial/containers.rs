@@ -228,7 +228,7 @@ impl Container {
 
 /// An operation to place at a rank. At equal ranks, removals come first and insertions last.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Step<'a> {
+pub(super) enum Placement<'a> {
     Removal(&'a Element),
     /// An insertion directly followed by its removal.
     Visit(&'a Element),
@@ -236,18 +236,18 @@ pub(super) enum Step<'a> {
     Insertion(&'a Element),
 }
 
-impl Step<'_> {
+impl Placement<'_> {
     fn turn(self) -> u32 {
         match self {
-            Step::Removal(_) => 0,
-            Step::Visit(_) | Step::Empty(_) => 1,
-            Step::Insertion(_) => 2,
+            Placement::Removal(_) => 0,
+            Placement::Visit(_) | Placement::Empty(_) => 1,
+            Placement::Insertion(_) => 2,
         }
     }
 }
 
 /// Sorts the steps stably by rank and kind, and returns their operations up to the end of time. O(n).
-pub(super) fn to_order(container: &Container, steps: &[(u32, Step<'_>)]) -> Vec<u32> {
+pub(super) fn to_order(container: &Container, steps: &[(u32, Placement<'_>)]) -> Vec<u32> {
     let order = sorted_by_rank(steps.len(), 3 * container.end + 2, |number| {
         let (rank, step) = steps[number];
         3 * rank + step.turn()
@@ -258,13 +258,13 @@ pub(super) fn to_order(container: &Container, steps: &[(u32, Step<'_>)]) -> Vec<
             break;
         }
         match step {
-            Step::Removal(element) => operations.extend(element.remove),
-            Step::Visit(element) => {
+            Placement::Removal(element) => operations.extend(element.remove),
+            Placement::Visit(element) => {
                 operations.push(element.insert);
                 operations.extend(element.remove);
             }
-            Step::Empty(operation) => operations.push(operation),
-            Step::Insertion(element) => operations.push(element.insert),
+            Placement::Empty(operation) => operations.push(operation),
+            Placement::Insertion(element) => operations.push(element.insert),
         }
     }
     operations

@@ -29,7 +29,7 @@
 //! Crashed removals without a result are handled exactly for bags (`unknown`). For a priority queue, a legal order that leaves
 //! them out is a linearization; if there is no such order, the general search decides.
 
-use super::containers::{Container, Gaps, Step, to_order};
+use super::containers::{Container, Gaps, Placement, to_order};
 
 /// Returns a linearization of a priority queue, if there is one. The elements must be sorted by value.
 pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
@@ -87,15 +87,15 @@ fn placed(container: &Container, removals: &[u32]) -> Option<Vec<u32>> {
     for (element, &removed_at) in container.elements.iter().zip(removals) {
         let inserted_at = element.enters.by.min(removed_at);
         if inserted_at == removed_at {
-            steps.push((removed_at, Step::Visit(element)));
+            steps.push((removed_at, Placement::Visit(element)));
         } else {
-            steps.push((inserted_at, Step::Insertion(element)));
-            steps.push((removed_at, Step::Removal(element)));
+            steps.push((inserted_at, Placement::Insertion(element)));
+            steps.push((removed_at, Placement::Removal(element)));
         }
     }
     let mut gaps = container.gaps(|_| true);
     for empty in &container.empties {
-        steps.push((gaps.first_in(empty.span)?, Step::Empty(empty.operation)));
+        steps.push((gaps.first_in(empty.span)?, Placement::Empty(empty.operation)));
     }
     Some(to_order(container, &steps))
 }

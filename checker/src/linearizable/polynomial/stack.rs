@@ -34,26 +34,26 @@
 //! `leaves` for each eligible one. A part is a range of this tree, and its maximum identifies the bottom value if there
 //! is one. A second tree counts the cores that cover each rank, to find where a part ends.
 
-use super::containers::{Container, Element, Step, to_order};
+use super::containers::{Container, Element, Placement, to_order};
 use super::ranks::sorted_by_rank;
 use super::trees::{Cover, Maxima};
 
 /// Finds a legal order for the values that have cores. Returns their insertions and removals with their ranks, or `None` if there
 /// is no such order.
-fn stays(container: &Container) -> Option<Vec<(u32, Step<'_>)>> {
+fn stays(container: &Container) -> Option<Vec<(u32, Placement<'_>)>> {
     let mut parts = Parts::of(container);
     let mut steps = Vec::with_capacity(2 * container.elements.len());
     // The open stays with their ends, outermost first.
     let mut begun: Vec<(u32, &Element)> = Vec::new();
     while let Some(part) = parts.next() {
         while let Some((end, element)) = begun.pop_if(|&mut (end, _)| end <= part.begins) {
-            steps.push((end, Step::Removal(element)));
+            steps.push((end, Placement::Removal(element)));
         }
         let bottom = parts.take_bottom(&part)?;
-        steps.push((part.begins, Step::Insertion(bottom)));
+        steps.push((part.begins, Placement::Insertion(bottom)));
         begun.push((part.ends, bottom));
     }
-    steps.extend(begun.into_iter().rev().map(|(end, element)| (end, Step::Removal(element))));
+    steps.extend(begun.into_iter().rev().map(|(end, element)| (end, Placement::Removal(element))));
     Some(steps)
 }
 
@@ -61,10 +61,10 @@ fn stays(container: &Container) -> Option<Vec<(u32, Step<'_>)>> {
 pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     let mut steps = stays(container)?;
     let visits = container.elements.iter().filter(|element| element.core().is_none());
-    steps.extend(visits.map(|element| (element.leaves.from, Step::Visit(element))));
+    steps.extend(visits.map(|element| (element.leaves.from, Placement::Visit(element))));
     let mut gaps = container.gaps(|_| true);
     for empty in &container.empties {
-        steps.push((gaps.first_in(empty.span)?, Step::Empty(empty.operation)));
+        steps.push((gaps.first_in(empty.span)?, Placement::Empty(empty.operation)));
     }
     // Stays that begin or end at the same rank keep their order.
     Some(to_order(container, &steps))

@@ -69,7 +69,7 @@ fn missed(
         requested.ids.contains(fault).then(|| waited_for.clone())
     });
     Some(Missed::NotInjected {
-        waited_for: waited_for.unwrap_or_else(|| "its time, which the run did not reach".to_owned()),
+        waited_for: waited_for.unwrap_or_else(|| "its start time, which the run did not reach".to_owned()),
     })
 }
 

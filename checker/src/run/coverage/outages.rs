@@ -18,7 +18,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 const FAILOVERS: u64 = 5;
 
 /// Failover times below this count as this, because a busy machine stalls any system for some hundred milliseconds.
-const SHORTEST_FAILOVER_MS: u64 = 1_000;
+const MIN_FAILOVER_MS: u64 = 1_000;
 
 /// The [weight](weight) of failures from which they show an outage of the whole system, and one of a single function. A conditional
 /// write may well fail many times in a row.
@@ -43,7 +43,7 @@ struct Outage<'a, 'h> {
 }
 
 pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
-    let failover_ns = run.planned.failover_ms.max(SHORTEST_FAILOVER_MS).saturating_mul(MILLISECOND_NS);
+    let failover_ns = run.planned.failover_ms.max(MIN_FAILOVER_MS).saturating_mul(MILLISECOND_NS);
     let longest_ns = failover_ns.saturating_mul(FAILOVERS);
     let too_long = |function: Option<&str>, outages: &[Outage<'_, '_>]| {
         let limit_ns = |outage: &Outage<'_, '_>| longest_ns.saturating_add(outage.recovery_ns);

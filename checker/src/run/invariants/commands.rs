@@ -3,7 +3,7 @@
 use labrys_history::History;
 
 use super::{Observed, crash, verdict};
-use crate::support::gist::gist;
+use crate::support::slug::slug;
 use crate::types::account::ExcusedError;
 use crate::types::checker::CheckError;
 use crate::types::failure::FailureId;
@@ -125,7 +125,7 @@ fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
         CommandFailure::Test { name, message, .. } => (name, message),
         CommandFailure::History { message, .. } => (command.to_owned(), message),
     };
-    ExcusedError { kind: gist(&message) + &place, source, message, count: 1 }
+    ExcusedError { kind: slug(&message) + &place, source, message, count: 1 }
 }
 
 fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
@@ -152,12 +152,12 @@ fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (An
         // The words help a shrinker to stay with one failure. No waiver rests on them.
         CommandFailure::Exit { log, .. } => (
             if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
-            format!("{}-{}", gist(command), gist(&last_words(log))),
+            format!("{}-{}", slug(command), slug(&last_words(log))),
         ),
         // Like an exit code, it cannot be waived: it hides all later tests.
         CommandFailure::Deadlock { .. } => (
             if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
-            format!("{}-deadlock", gist(command)),
+            format!("{}-deadlock", slug(command)),
         ),
         CommandFailure::Test { name, error, .. } => (
             if follows_fault { Anomaly::FailedTest } else { Anomaly::TestFailsWithoutFaults },
@@ -173,7 +173,7 @@ fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (An
 fn describe(command: &str, failure: &CommandFailure, phase: CommandPhase, follows_fault: bool) -> String {
     let when = match phase {
         CommandPhase::Repeated => " without any fault, when it was run a second time on the same data",
-        _ if !follows_fault => " without any fault",
+        _ if !follows_fault => " before any fault took effect",
         CommandPhase::Final => " after the faults had ended",
         CommandPhase::First | CommandPhase::Main | CommandPhase::Driving | CommandPhase::Retried => "",
     };

@@ -4,7 +4,7 @@
 //! Taking two crashes for one is the worse mistake, because a known failure would then hide a new one. So if it is unclear which of two
 //! lines is the error, both count.
 
-use crate::support::gist::gist;
+use crate::support::slug::slug;
 use crate::types::verdict::{Anomaly, Evidence};
 
 /// Reports that no program survives, the most specific first. Any amount of stacks and registers may follow them.
@@ -66,7 +66,7 @@ pub(super) fn evidence(
         None => exit,
     };
     let status = if has_report && status == ORDINARY_FAILURE { "" } else { status };
-    let name = format!("{status} {}", gist(line.as_deref().unwrap_or(""))).trim().replace(' ', "-");
+    let name = format!("{status} {}", slug(line.as_deref().unwrap_or(""))).trim().replace(' ', "-");
     Evidence::named(Anomaly::NodeCrash, Some(name), what, vec![event])
 }
 
@@ -146,7 +146,7 @@ fn messages(log: &[String]) -> impl Iterator<Item = usize> {
         let line = &log[*position];
         !is_indented(line)
             && !TRAILERS.iter().any(|trailer| line.starts_with(trailer))
-            && !gist(line).is_empty()
+            && !slug(line).is_empty()
     })
 }
 
@@ -170,9 +170,9 @@ fn with_origin(log: &[String], position: usize) -> String {
     let origin =
         if earlier.next().is_some_and(|line| line.starts_with("The above exception was the direct cause")) {
             earlier.next()
-        } else if ["error", "exception"].iter().any(|name| gist(&report).ends_with(name)) {
+        } else if ["error", "exception"].iter().any(|name| slug(&report).ends_with(name)) {
             let source =
-                before.iter().rev().take_while(|line| is_indented(line)).find(|line| !gist(line).is_empty());
+                before.iter().rev().take_while(|line| is_indented(line)).find(|line| !slug(line).is_empty());
             after.first().filter(|line| is_frame(line)).or(source).map(|line| line.trim())
         } else {
             after.iter().rev().find_map(|line| line.trim_start().strip_prefix("[cause]: "))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use labrys_history::History;
 
 use super::{crash, verdict};
-use crate::support::gist::gist;
+use crate::support::slug::slug;
 use crate::support::spans::{merged, overlaps};
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{
@@ -210,7 +210,7 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
     let mut violations = Vec::new();
     for (event, observation) in well_formed(history)? {
         if let Observation::Invariant { node, what, line, name, .. } = observation {
-            let name = name.or_else(|| Some(gist(&what))).filter(|name| !name.is_empty());
+            let name = name.or_else(|| Some(slug(&what))).filter(|name| !name.is_empty());
             let place = line.map(|line| format!(" (line {line} of its log)")).unwrap_or_default();
             let what = format!("{node} says: {what}{place}");
             violations.push(Evidence::named(Anomaly::BrokenInvariant, name, what, vec![event.index]));
@@ -236,7 +236,7 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let (validity, reason) = match (failed, liveness.into_iter().next()) {
         (Some((_, (_, what, _))), _) => (Validity::Unknown, what),
         (None, Some((_, (false, what)))) if first_host_lost(history, false).is_some() => {
-            (Validity::Unknown, format!("{what}, but a machine had been out of reach"))
+            (Validity::Unknown, format!("{what}, but a machine had been unreachable"))
         }
         (None, Some((event, (false, what)))) => {
             let violation = Evidence::broken(Anomaly::NoRecovery, what, vec![event]);

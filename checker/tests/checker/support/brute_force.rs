@@ -51,14 +51,14 @@ pub fn is_linearizable(ops: &[Timed], initial: i64) -> bool {
 }
 
 /// Like `is_linearizable`, for the data type that `step` defines.
-pub fn is_linearizable_by<C: Copy, S: Clone>(step: Step<C, S>, ops: &[Timed<C>], initial: S) -> bool {
+pub fn is_linearizable_by<C: Copy, S: Clone>(step: StepFunction<C, S>, ops: &[Timed<C>], initial: S) -> bool {
     extend(step, ops, 0, initial, &mut |placed, _| {
         ops.iter().enumerate().all(|(position, op)| op.optional || placed >> position & 1 == 1)
     })
 }
 
 /// Returns the state after a call, if it is legal.
-pub type Step<C, S = i64> = fn(S, C) -> Option<S>;
+pub type StepFunction<C, S = i64> = fn(S, C) -> Option<S>;
 
 /// Returns the length of the longest legal order that contains the operations at the `required` positions. Only operations that
 /// satisfy `counts` add to the length.
@@ -87,7 +87,7 @@ pub fn leads_to(ops: &[Timed], initial: i64, positions: &[usize], state: i64) ->
 
 /// Enumerates the legal orders until `is_enough` accepts the placed operations.
 fn extend<C: Copy, S: Clone>(
-    step: Step<C, S>,
+    step: StepFunction<C, S>,
     ops: &[Timed<C>],
     placed: u64,
     state: S,

@@ -1,4 +1,5 @@
-//! The replay of a recorded failure. If it passes, it is valid only once [`Variations`] have shown that the failure is gone.
+//! Verifies a fix by replaying a recorded violation. A replay that passes is valid only once [`Variations`]
+//! have shown that the violation is gone.
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ use labrys_harness::config::{RecordedFailure, Sweep, TestConfig, TestOptions};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::EventKind;
 
-use self::variations::{Before, Conclusion, Variation, Variations};
+use self::variations::{Baseline, Conclusion, Variation, Variations};
 use crate::files::write_file;
 use crate::result::{FIXED, SWEEP, verdict_awaiting};
 use crate::run::{Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid};
@@ -21,10 +22,11 @@ use crate::runs;
 use crate::shrink::{with_faults, with_faults_of};
 use crate::{RunResult, configure};
 
-/// A function that the failing run has invoked less often could be missing from a replay by chance.
+/// Minimum number of invocations in the original run for a function to be expected in the replay. A rarer
+/// function could be missing by chance.
 const COMMON_INVOCATIONS: usize = 5;
 
-/// A run that has replayed a failure.
+/// A run that has replayed a violation.
 pub(crate) struct Replay<'a> {
     pub request: &'a RunRequest,
     pub config: &'a TestConfig,
@@ -34,11 +36,12 @@ pub(crate) struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// Returns the result to report: that of a variation which fails, or else that of the replay, which then says whether `failure` is fixed.
+    /// Decides whether `failure` is fixed. Returns the result of an invalid variation if there is one, and
+    /// otherwise that of the replay, with the conclusion added.
     pub fn verify(&self, failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
         let mut result = self.decide(failure.clone(), result)?;
         if result.is(Validity::Invalid) && !result.violates.iter().any(|other| failure.is_alike(&other.id)) {
-            result.add_undecided(FIXED, "another failure has ended the test of the fix");
+            result.add_undecided(FIXED, "a different violation ended the test of the fix");
         }
         Ok(result)
     }
@@ -49,7 +52,7 @@ impl Replay<'_> {
         }
         let replay = result.directory()?;
         let Some(mut passed) = verdict_awaiting(&replay, FIXED)? else { return Ok(result) };
-        if let Some(why) = self.doubt(&replay)? {
+        if let Some(why) = self.why_inconclusive(&replay)? {
             return self.conclude(
                 &replay,
                 &passed,
@@ -59,21 +62,22 @@ impl Replay<'_> {
         if labrys_catalog::can_sweep(&self.config.to_options(), &self.request.configure()?.1) {
             let swept = self.sweep();
             let points = swept.sweep.clone().unwrap_or_default();
-            // The user may have chosen the faults just because the messages are of no use.
+            // Do not insist on a sweep that cannot hit this system's messages. That may be why the user chose
+            // other faults.
             let is_impossible = self.config.sweep == Sweep::OFF
                 && swept.is(Validity::Unknown)
                 && points.left == 0
                 && (points.tried == 0 || points.missed > points.tried);
             if !swept.is(Validity::Valid) && !is_impossible {
                 self.note(if swept.is(Validity::Invalid) {
-                    "not fixed: the sweep has found a failure"
+                    "not fixed: the sweep found a violation"
                 } else {
                     "not shown to be fixed"
                 });
                 return Ok(swept);
             }
             replay.make_latest()?;
-            let covered = format!("a sweep of the changed system finds no failure: {points}");
+            let covered = format!("a sweep of the changed system finds no violation: {points}");
             if is_impossible {
                 passed
                     .not_checked
@@ -101,7 +105,7 @@ impl Replay<'_> {
         (self.perform)(&self.request.related(&config, Purpose::Test), self.listener)
     }
 
-    /// Tries the faults of a `replay` that has `passed` in variations.
+    /// Runs variations of `replay`, whose verdict so far is `passed`.
     fn vary(
         &self,
         mut failure: RecordedFailure,
@@ -124,7 +128,7 @@ impl Replay<'_> {
         let Variation { config, mut result } = *variation;
         if let Err(error) = self.report(config, &mut result) {
             (self.listener)(Message::Warning(format!("{error:#}")));
-            // The run may still be there.
+            // Keep the temporary directory, which may still hold the invalid run.
             let _ = out.keep();
         }
         Ok(result)
@@ -147,8 +151,8 @@ impl Replay<'_> {
         result
     }
 
-    /// Returns why it would show nothing about the user's change if `replay` and its variations passed.
-    fn doubt(&self, replay: &RunDirectory) -> Result<Option<String>> {
+    /// Returns the reason, if any, why a passing `replay` and its variations would not prove a fix.
+    fn why_inconclusive(&self, replay: &RunDirectory) -> Result<Option<String>> {
         let Purpose::Replay(original) = &self.request.purpose else { return Ok(None) };
         if !original.is_same_test {
             let fix = "Change only the system, or add another --seed for an ordinary run";
@@ -163,7 +167,8 @@ impl Replay<'_> {
         let Some(run) = original.directory.as_deref().map(RunDirectory::open).transpose()? else {
             return Ok(None);
         };
-        // Another file in that directory, such as a shrunk run, may well have fewer functions.
+        // Compare only runs of the same test. Another campaign file in that directory, such as a shrunk one,
+        // may use fewer functions.
         let test = |options: TestOptions| TestOptions {
             workload: None,
             model: None,
@@ -182,13 +187,13 @@ impl Replay<'_> {
         Ok(lost.map(|(function, _)| format!("it has no `{function}`, which the failing run had")))
     }
 
-    /// Returns the system as it was when it failed, if the request tells.
-    fn before(&self, replay: &RunDirectory) -> Result<Option<Before>> {
+    /// Returns the baseline: the system before the change, if the request identifies it.
+    fn before(&self, replay: &RunDirectory) -> Result<Option<Baseline>> {
         let Purpose::Replay(original) = &self.request.purpose else { return Ok(None) };
         let (config, _) = configure(&original.options, self.config.seed)?;
         let run = original.directory.as_deref().map(RunDirectory::open).transpose()?;
         let programs = run.map(|run| run.programs()).filter(|archive| archive.is_file());
-        Ok(Some(Before { listed: with_faults_of(&config, replay)?, config, programs }))
+        Ok(Some(Baseline { listed: with_faults_of(&config, replay)?, config, programs }))
     }
 
     /// Adds `conclusion` to the verdict and the report of a replay that has `passed` all other checks.
@@ -201,8 +206,8 @@ impl Replay<'_> {
         runs::conclude(self.config, replay, passed.clone(), conclusion.check())
     }
 
-    /// Repeats a variation that has failed as an ordinary run, which has a story. If it does not fail again, moves the first
-    /// one among the other runs. Updates `result`.
+    /// Repeats an invalid variation as an ordinary run, to get its story. If the violation does not recur,
+    /// moves the variation itself to the output directory. Updates `result`.
     fn report(&self, config: TestConfig, result: &mut RunResult) -> Result<()> {
         let config = TestConfig { out: self.config.out.clone(), ..config };
         let again = (self.perform)(&self.request.related(&config, Purpose::Test), &|_| ());
@@ -210,9 +215,7 @@ impl Replay<'_> {
             *result = again;
             return Ok(());
         }
-        (self.listener)(Message::Warning(format!(
-            "the run that has failed does not replay. Its repetition: {again}"
-        )));
+        (self.listener)(Message::Warning(format!("the invalid run does not replay. When repeated: {again}")));
         result.run_directory = Some(runs::keep(&config, result)?);
         Ok(())
     }

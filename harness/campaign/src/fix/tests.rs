@@ -1,4 +1,4 @@
-//! The decision about a fix, with a runner that only writes verdicts.
+//! Tests of fix verification, with a fake runner that only writes verdicts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,7 +13,7 @@ use crate::run::Original;
 enum Outcome {
     Passes,
     Fails,
-    /// No fault meets an operation.
+    /// No fault overlaps an operation.
     Misses,
     Crashes,
 }
@@ -39,8 +39,8 @@ fn fake_run(request: &RunRequest, outcome: Outcome) -> RunResult {
     }
 }
 
-/// Tests the fix of a failure that came in all of `runs_before`. The old system has the defect `follower-read`. `outcome` gets each request
-/// and the number of those before it; the first is the replay.
+/// Verifies the fix of a violation that occurred in all `runs_before` baseline runs. The baseline has the
+/// defect `follower-read`. `outcome` receives each request and its index; index 0 is the replay.
 fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync) -> (RunResult, TempDir) {
     let out = tempfile::tempdir().unwrap();
     let config =
@@ -86,7 +86,7 @@ fn an_unknown_rate_is_measured_with_the_old_system() {
         verify(0, |request, _| if is_old(request) { Outcome::Fails } else { Outcome::Passes });
     expect(&result, Validity::Valid, "failed in 8 of 8 runs before; in 0 of 30 now");
     let (result, _out) = verify(0, |_, _| Outcome::Passes);
-    expect(&result, Validity::Unknown, "the old system is not at hand");
+    expect(&result, Validity::Unknown, "there is no baseline");
 }
 
 #[test]

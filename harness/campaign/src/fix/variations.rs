@@ -1,11 +1,14 @@
-//! Decides whether a change has fixed a simulated failure.
+//! Decides whether a change has fixed a violation that the simulator found.
 //!
-//! A replay that passes shows little, because any change can move the schedule. So the same faults are tried in *variations*:
+//! A passing replay proves little, because any change can alter the schedule. So the same faults are injected
+//! in further runs, called *variations*:
 //!
-//! - One in three keeps the seed, and with it the slow points, and has other operations. These are the most likely to fail again.
-//! - The others have other seeds. Only these count as evidence, because a program that is compiled again has its slow points elsewhere.
+//! - One in three has other operations, but keeps the seed, and with it the places where the simulator stalls
+//!   threads. These are the most likely to show the violation again.
+//! - The others have new seeds. Only these count as evidence, because recompiling a program moves those
+//!   places.
 //!
-//! The rarer the failure was with other seeds before the change, the more variations must pass: see [`variations_needed`].
+//! The rarer the violation was before the change, the more variations must pass: see [`variations_needed`].
 
 use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
@@ -20,38 +23,47 @@ use crate::run::{Experiment, Listener, Message};
 use crate::shrink::reseeded;
 use crate::{RunResult, in_parallel, job_count};
 
-/// The greatest accepted probability that a failure which is as frequent as before shows in no variation.
+/// Significance level: the highest accepted probability of calling a violation fixed when it is as frequent
+/// as before. A lower level needs more variations.
 const SIGNIFICANCE: f64 = 0.001;
-/// One variation in so many keeps the slow points.
+/// Every `PERIOD`th variation keeps the original seed. Those expose a bad fix soonest, but do not count as
+/// evidence of a good one.
 const PERIOD: u64 = 3;
-/// Fewer would settle a failure that always came, but would miss that a change has only made it rarer.
-const FEWEST_VARIATIONS: u64 = 30;
-const MOST_VARIATIONS: u64 = 450;
-/// The old system is measured until it has failed so often, or has had [`MOST_RUNS_BEFORE`].
+/// Minimum number of variations. Fewer would be significant for a violation that occurred in every run, but
+/// would miss a change that only makes it rarer.
+const MIN_VARIATIONS: u64 = 30;
+/// Maximum number of variations. It bounds the wait, at the price of an unknown verdict for the fix of a very
+/// rare violation.
+const MAX_VARIATIONS: u64 = 450;
+/// The baseline is run until it has shown the violation this many times, or for [`MAX_RUNS_BEFORE`] runs.
+/// The more occurrences there are, the fewer variations are needed.
 const ENOUGH_FAILURES: u64 = 8;
-const MOST_RUNS_BEFORE: u64 = 100;
+/// Maximum number of baseline runs. More would measure rarer violations, but lengthen the wait.
+const MAX_RUNS_BEFORE: u64 = 100;
 
-/// Returns how many variations must pass if `failed` of `runs` with other seeds have failed before, or `None` if that is too many.
+/// Returns how many variations must pass if `failed` of `runs` with other seeds have failed before, or `None`
+/// if that is too many.
 ///
-/// This is Fisher's exact test: if the change made no difference, how likely is it that all failures fall on the runs before it?
+/// This is Fisher's exact test: if the change made no difference, how likely is it that all violations fall
+/// on the runs before it?
 pub fn variations_needed(failed: u64, runs: u64) -> Option<u64> {
-    // A failure that hangs on timing is easily made several times rarer by a change that fixes nothing.
-    let fewest = if failed < runs { 2 * FEWEST_VARIATIONS } else { FEWEST_VARIATIONS };
-    (fewest..=MOST_VARIATIONS).find(|variations| {
+    // A change that fixes nothing can easily make a timing-dependent violation several times rarer.
+    let fewest = if failed < runs { 2 * MIN_VARIATIONS } else { MIN_VARIATIONS };
+    (fewest..=MAX_VARIATIONS).find(|variations| {
         let other_seeds = (variations - variations.div_ceil(PERIOD)) as f64;
-        let places_before = (1..=runs).rev().take(failed.min(MOST_RUNS_BEFORE) as usize);
+        let places_before = (1..=runs).rev().take(failed.min(MAX_RUNS_BEFORE) as usize);
         let chances = places_before.map(|places| places as f64 / (places as f64 + other_seeds));
         chances.product::<f64>() <= SIGNIFICANCE
     })
 }
 
-/// The system as it was when it failed.
-pub struct Before {
-    /// The failing run.
+/// The baseline: the system as it was when it showed the violation.
+pub struct Baseline {
+    /// The configuration of the invalid run.
     pub config: TestConfig,
-    /// The same, with its faults as a list.
+    /// The same configuration, with an explicit list of faults.
     pub listed: TestConfig,
-    /// The copies of its programs, if it has kept any.
+    /// The archive of that run's programs, if it saved one.
     pub programs: Option<PathBuf>,
 }
 
@@ -66,11 +78,11 @@ type Perform<'a> = &'a (dyn Fn(&TestConfig, &Experiment) -> RunResult + Sync);
 
 /// What the variations have shown. Each case has a sentence with the numbers.
 pub enum Conclusion {
-    /// Enough of them have passed.
+    /// Enough variations passed.
     Fixed(String),
-    /// None has failed, but that may be luck.
+    /// No variation was invalid, but that may be luck.
     Undecided(String),
-    /// This one has failed.
+    /// This variation was invalid.
     Failed(String, Box<Variation>),
 }
 
@@ -94,7 +106,7 @@ pub struct Variations<'a> {
     listed: &'a TestConfig,
     failure: &'a mut RecordedFailure,
     runs: u64,
-    /// The variations whose faults have met no operation. They show nothing, and others take their places.
+    /// Number of variations whose faults overlapped no operation. They prove nothing, so they are replaced.
     missed: u64,
     /// The first variation that is invalid, or else the first that is not valid.
     worst: Option<(TestConfig, RunResult)>,
@@ -112,10 +124,11 @@ impl<'a> Variations<'a> {
         Variations { run, listener, config, listed, failure, runs: 0, missed: 0, worst: None }
     }
 
-    /// Performs the variations, on all cores. If too little is known about the rate of the failure, measures it with the system `before`.
-    pub fn conclude(mut self, before: impl FnOnce() -> Result<Option<Before>>) -> Conclusion {
+    /// Runs the variations on all cores. If the violation's original rate is too uncertain, measures it on
+    /// the baseline that `before` returns.
+    pub fn conclude(mut self, before: impl FnOnce() -> Result<Option<Baseline>>) -> Conclusion {
         // These are needed in any case, and expose most changes that fix nothing.
-        self.extend_to(FEWEST_VARIATIONS);
+        self.extend_to(MIN_VARIATIONS);
         if self.worst.is_none() && self.needed().is_none() {
             match before() {
                 Ok(Some(before)) => self.measure(&before),
@@ -125,7 +138,7 @@ impl<'a> Variations<'a> {
                 }
             }
         }
-        self.extend_to(self.needed().unwrap_or(FEWEST_VARIATIONS));
+        self.extend_to(self.needed().unwrap_or(MIN_VARIATIONS));
         self.conclusion()
     }
 
@@ -158,7 +171,7 @@ impl<'a> Variations<'a> {
         let missed = self.missed;
         let numbers = self.runs + missed..count + missed;
         self.perform(numbers, variation, &Experiment::default(), |this, config, result| {
-            if result.has_missed_operations && this.missed < MOST_VARIATIONS {
+            if result.has_missed_operations && this.missed < MAX_VARIATIONS {
                 this.missed += 1;
                 return ControlFlow::Continue(());
             }
@@ -179,7 +192,7 @@ impl<'a> Variations<'a> {
     }
 
     /// Counts how often the old system fails with other seeds, provided that it still fails with its own.
-    fn measure(&mut self, before: &Before) {
+    fn measure(&mut self, before: &Baseline) {
         let experiment = Experiment { programs: before.programs.clone(), ..Experiment::default() };
         let replay = (self.run)(&before.config, &experiment);
         if !self.has_recurred(&replay) {
@@ -187,12 +200,12 @@ impl<'a> Variations<'a> {
             return;
         }
         self.log(format!(
-            "measuring the old system, until {ENOUGH_FAILURES} runs have failed or {MOST_RUNS_BEFORE} are done"
+            "measuring the old system, until {ENOUGH_FAILURES} runs have failed or {MAX_RUNS_BEFORE} are done"
         ));
         (self.failure.failed, self.failure.runs) = (0, 0);
         let listed = lenient(before.listed.clone());
         let variation = |number| reseeded(&listed, "reproduction", number + 1);
-        self.perform(0..MOST_RUNS_BEFORE, variation, &experiment, |this, _, result| {
+        self.perform(0..MAX_RUNS_BEFORE, variation, &experiment, |this, _, result| {
             this.failure.runs += 1;
             this.failure.failed += u64::from(this.has_recurred(&result));
             let RecordedFailure { failed, runs, .. } = *this.failure;
@@ -209,7 +222,7 @@ impl<'a> Variations<'a> {
         experiment: &Experiment,
         note: impl Fn(&mut Self, TestConfig, RunResult) -> ControlFlow<()>,
     ) {
-        let jobs = job_count(None, FEWEST_VARIATIONS);
+        let jobs = job_count(None, MIN_VARIATIONS);
         while !numbers.is_empty() && interrupt::received().is_none() {
             let batch: Vec<TestConfig> = numbers.by_ref().take(jobs as usize).map(&variation).collect();
             let results = in_parallel(batch.iter(), jobs, |config| (self.run)(config, experiment));
@@ -235,30 +248,35 @@ impl<'a> Variations<'a> {
                 let what = if self.has_recurred(result) {
                     format!("not fixed: {}", numbers(1))
                 } else {
-                    format!("run {} with the same faults has failed in another way", self.runs)
+                    format!("run {} with the same faults showed a different violation", self.runs)
                 };
                 return Conclusion::Failed(
                     what,
                     Box::new(Variation { config: config.clone(), result: result.clone() }),
                 );
             }
-            Some((_, result)) => format!("not all of these were valid. The first other one: {result}"),
+            Some((_, result)) => format!("not all of these were valid. The first that was not: {result}"),
             None if self.needed().is_some_and(|needed| self.runs >= needed) => {
                 return Conclusion::Fixed(numbers(0));
             }
             None if interrupt::received().is_some() => "the runs were interrupted".to_owned(),
-            None if self.failure.runs == 0 => "the old system is not at hand to compare with. \
+            None if self.failure.runs == 0 => {
+                "there is no baseline: the old system was not saved or could not be measured. \
                 Undo the change, run `labrys shrink`, and replay its shrunk.toml with the change"
-                .to_owned(),
-            None => "so rare a failure may stay away by luck. Make it more frequent first, \
+                    .to_owned()
+            }
+            None => {
+                "the violation is so rare that these runs may have missed it. Make it more frequent first, \
                 with `labrys shrink`, a higher --rate or a longer --time-limit"
-                .to_owned(),
+                    .to_owned()
+            }
         };
         Conclusion::Undecided(format!("{}, but {doubt}", numbers(0)))
     }
 }
 
-/// The replay has shown that the faults take effect. In a variation one of them may miss, as it may have before the change.
+/// Allows faults to have no effect. The replay has shown that they can take effect, and with another seed one
+/// could miss before the change, too.
 fn lenient(config: TestConfig) -> TestConfig {
     TestConfig { require_effect: vec!["none".to_owned()], ..config }
 }
@@ -284,7 +302,7 @@ mod tests {
             let is_called_fixed = |trial: &u64| {
                 let fails = |run: u64| Seed(*trial).fork_index(run).0 % 100 < percent;
                 let (mut failed, mut runs) = (0, 0);
-                while failed < ENOUGH_FAILURES && runs < MOST_RUNS_BEFORE {
+                while failed < ENOUGH_FAILURES && runs < MAX_RUNS_BEFORE {
                     failed += u64::from(fails(runs));
                     runs += 1;
                 }

@@ -14,8 +14,8 @@ use labrys_harness::output::{self, Content};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
 
-use super::findings::{Findings, signature};
 use super::results::Reproduction;
+use super::waivers::{Waivers, signature};
 use super::{GateFile, QueuedRun, RUNS_PER_GATE};
 use crate::files::write_file;
 use crate::real_nodes::on_real_nodes;
@@ -31,7 +31,7 @@ pub struct Campaign {
     options: TestOptions,
     /// The seeds that have not run yet.
     seeds: Seeds,
-    /// Further ones, which wait to have the machine to themselves.
+    /// Seeds that are deferred to real nodes, where each run needs the whole machine.
     for_real_nodes: VecDeque<u64>,
     /// The seed of the first run, if that is a sweep. The others have random faults.
     pub sweep_seed: Option<u64>,
@@ -81,7 +81,7 @@ impl Campaign {
         if follows_sweep { self.options.clone().after_sweep() } else { self.options.clone() }
     }
 
-    /// Returns whether the run with this seed belongs to the share of real nodes.
+    /// Returns whether this seed is one of those that run on real nodes.
     fn is_for_real_nodes(&self, seed: u64) -> bool {
         let after_first = (seed % RUNS_PER_GATE).checked_sub(1);
         self.options.capabilities().replays
@@ -141,7 +141,7 @@ impl Campaign {
     }
 
     /// Returns all remaining runs as messages for workers. The number of seeds must be limited.
-    pub fn queued_runs(&self, known: &Findings, shard: Shard) -> Vec<QueuedRun> {
+    pub fn queued_runs(&self, known: &Waivers, shard: Shard) -> Vec<QueuedRun> {
         let request =
             |seed| serde_json::json!(RunRequest::new(TestOptions { out: None, ..self.options_of(seed) }));
         let run = |seed| QueuedRun {
@@ -164,7 +164,7 @@ impl Campaign {
         runner: &Runner,
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
         let options = self.options_of(run.seed);
-        // A sweep has repeated its failures already.
+        // A sweep has repeated its violations already.
         let shown_by = |run: &RunResult, failure: &Failure| {
             run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&failure.id)?).ok())
         };
@@ -234,7 +234,8 @@ pub fn run_and_prune(
 ) -> Vec<RunResult> {
     let mut runs =
         runner.run_series(&RunRequest::new(options.clone()), &Series { jobs, ..Series::of(seeds) }, |_| ());
-    // A run that has left something on a machine is needed to clean up there. That of a sweep lists its points and what was excused.
+    // Keep a run that left files on a remote machine, because the cleanup needs its directory. Keep a sweep
+    // too: it lists its points and the errors that it tolerated.
     let is_fetched = |run: &RunResult| run.directory().is_ok_and(|directory| !directory.unfetched().exists());
     let valid =
         runs.iter_mut().filter(|run| run.is(Validity::Valid) && run.sweep.is_none() && is_fetched(run));
@@ -250,8 +251,10 @@ pub fn run_and_prune(
     runs
 }
 
-/// Returns the name of the file that repeats a failure. A test's name may have any length, and any characters.
+/// Returns the name of the campaign file that reproduces a violation. The name is sanitized and truncated,
+/// because it may contain an arbitrary test name.
 fn file_name(failure: &Failure) -> String {
+    /// Leaves room for a suffix within the 255 bytes of a file name.
     const MAX_CHARS: usize = 180;
     let whole = failure.id.to_string();
     let plain = |it: char| if it.is_ascii_alphanumeric() || "._".contains(it) { it } else { '-' };

@@ -13,12 +13,14 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::findings::{self, Findings};
+use super::waivers::{self, Waivers};
 use crate::configure;
 
+/// Enough to tell a reliable violation from a rare one. Each repetition costs a run on real nodes.
 const DEFAULT_REPETITIONS: u64 = 3;
 
-/// The simulator finds more, and its failures replay. A few runs are enough to show what it gets wrong every time.
+/// Most runs are simulated, because the simulator finds more violations and can replay them. A few runs on
+/// real nodes are enough to reveal what it consistently gets wrong.
 const DEFAULT_REAL_EVERY: u64 = 5;
 
 /// A validated gate file.
@@ -29,10 +31,10 @@ pub struct GateFile {
     pub test_count: Option<u64>,
     /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces.
     pub(super) repetitions: u64,
-    /// One run in so many of a simulated campaign is on real nodes; 0 for none.
+    /// Every `real_every`th run of a simulated campaign uses real nodes; 0 for none.
     pub(super) real_every: u64,
-    pub(super) findings: Findings,
-    /// The campaigns by name. Their seeds are ignored, except in those that record a failure.
+    pub(super) waivers: Waivers,
+    /// The campaigns by name. Their seeds are ignored, except in those that record a violation.
     pub(super) campaigns: BTreeMap<String, TestOptions>,
 }
 
@@ -48,9 +50,9 @@ pub struct RawGateFile {
     test_count: Option<u64>,
     /// How many times to rerun a seed that found a new violation on real nodes, to see whether it reproduces. Default: 3.
     repetitions: Option<u64>,
-    /// One run in so many of a simulated campaign is on real nodes, from the second on; 0 for none. Default: 5.
+    /// Every Nth run of a simulated campaign is on real nodes, starting with the second; 0 for none. Default: 5.
     real_every: Option<u64>,
-    /// The file of known findings, relative to this one. Default: `findings.toml`, if it exists.
+    /// The file of waivers, relative to this one. Default: `findings.toml`, if it exists.
     findings: Option<PathBuf>,
     /// The campaigns, by name.
     campaigns: BTreeMap<String, Campaign>,
@@ -66,7 +68,7 @@ enum Campaign {
 }
 
 impl GateFile {
-    /// Reads a gate file with its campaigns and findings, whose paths are relative to its directory.
+    /// Reads a gate file with its campaigns and waivers, whose paths are relative to its directory.
     ///
     /// A file that has none of the keys `campaigns`, `budget` and `test-count` is read as a single campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
@@ -94,13 +96,13 @@ impl GateFile {
             let options = options.with_context(|| format!("{file}: campaign `{name}`"))?;
             campaigns.insert(name, options);
         }
-        let findings = raw.findings.as_deref().unwrap_or(Path::new("findings.toml"));
+        let waivers = raw.findings.as_deref().unwrap_or(Path::new("findings.toml"));
         Ok(GateFile {
             budget: raw.budget,
             test_count: raw.test_count,
             repetitions: raw.repetitions.unwrap_or(DEFAULT_REPETITIONS),
             real_every: raw.real_every.unwrap_or(DEFAULT_REAL_EVERY),
-            findings: findings::read(&directory.join(findings), raw.findings.is_some())?,
+            waivers: waivers::read(&directory.join(waivers), raw.findings.is_some())?,
             campaigns,
         })
     }
@@ -177,7 +179,7 @@ mod tests {
         });
         assert_eq!(campaigns.collect::<Vec<_>>(), [("large", Some(7)), ("small", Some(3))]);
         assert_eq!((gate.budget, gate.repetitions), (Some(Duration::from_secs(600)), 3));
-        assert!(gate.findings.is_empty() && gate.test_count.is_none());
+        assert!(gate.waivers.is_empty() && gate.test_count.is_none());
     }
 
     #[test]
@@ -226,13 +228,13 @@ mod tests {
             .skip(1)
             .map(|rest| rest.split("```").next().unwrap_or_default())
             .collect();
-        let [gate, findings] = examples[..] else { panic!("{} examples", examples.len()) };
+        let [gate, waivers] = examples[..] else { panic!("{} examples", examples.len()) };
         let gate: RawGateFile = toml::from_str(gate).unwrap_or_else(|error| panic!("{error}"));
         assert!(gate.campaigns.len() > 1);
-        let findings: Findings = toml::from_str(findings).unwrap_or_else(|error| panic!("{error}"));
+        let waivers: Waivers = toml::from_str(waivers).unwrap_or_else(|error| panic!("{error}"));
         let names_campaign = |signature: &String| {
             signature.split_once('/').is_some_and(|(campaign, _)| gate.campaigns.contains_key(campaign))
         };
-        assert!(!findings.is_empty() && findings.keys().all(names_campaign), "{:?}", findings.keys());
+        assert!(!waivers.is_empty() && waivers.keys().all(names_campaign), "{:?}", waivers.keys());
     }
 }

@@ -1,14 +1,14 @@
-//! A gate runs several campaigns and fails only on new violations. Known ones, called *findings*, are listed in `findings.toml`.
+//! A gate runs several campaigns and fails only on new violations. Known ones have *waivers*, which are listed in `findings.toml`.
 
 mod campaign;
 mod file;
-mod findings;
 #[cfg_attr(not(feature = "queue"), path = "without_queue.rs")]
 mod queue;
 mod results;
 mod summary;
 #[cfg(feature = "queue")]
 mod transfer;
+mod waivers;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,15 +25,16 @@ use labrys_harness::interrupt;
 
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::{GateFile, RawGateFile};
-use self::findings::{Day, Findings, covering, signature};
 pub use self::queue::ServerAddr;
 use self::results::Status;
 pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
+use self::waivers::{Day, Waivers, covering, signature};
 use crate::{Ledger, RunRequest, RunResult, Runner, Seeds, Shard, Subject};
 
 /// The largest seed of a gate. The seed of a run is the gate's seed times a million plus the run's number, and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
+/// A power of ten, so that the gate's seed can be read off a run's seed.
 const RUNS_PER_GATE: u64 = 1_000_000;
 
 /// The settings of a gate that are not in its file.
@@ -58,8 +59,8 @@ pub(crate) struct QueuedRun {
     /// A [`RunRequest`]. It is parsed later, so that a worker can answer one that it does not understand.
     request: serde_json::Value,
     #[serde(default)]
-    known: Findings,
-    /// If it is a sweep: its part of the points, as for `--shard`.
+    known: Waivers,
+    /// For a sweep, the shard of its points to try, in the syntax of `--shard`.
     sweep_shard: Option<String>,
     #[serde(default)]
     is_for_real_nodes: bool,
@@ -68,9 +69,9 @@ pub(crate) struct QueuedRun {
 /// Results by campaign and seed.
 pub(crate) type QueuedResults = BTreeMap<(String, u64), RunResult>;
 
-/// Follows a gate.
+/// Callbacks for the progress of a gate.
 pub struct Observer<'a> {
-    /// Gets each run.
+    /// Called with the result of each run.
     pub on_result: &'a dyn Fn(&RunResult),
     /// Saves the results so far, which are marked as interrupted.
     pub save: &'a dyn Fn(&Results) -> anyhow::Result<()>,
@@ -111,7 +112,7 @@ impl Gate {
         let out = fs::canonicalize(&settings.out).with_context(|| settings.out.display().to_string())?;
         let campaign = |name: &String| Campaign::new(name, &file, seeds.clone(), settings.jobs, &out);
         let mut campaigns = file.campaigns.keys().map(campaign).collect::<anyhow::Result<Vec<_>>>()?;
-        // Sweeps may take all the time that the first turns of the others leave.
+        // Sweeps go last, so that they can use whatever time is left after each other campaign's first batch.
         campaigns.sort_by_key(|campaign| campaign.sweep_seed.is_some());
         let results = Results {
             schema: Results::SCHEMA,
@@ -121,7 +122,7 @@ impl Gate {
             shards: BTreeSet::from([settings.shard.number]),
             interrupted: true,
             campaigns: file.campaigns.keys().map(|name| (name.clone(), Vec::new())).collect(),
-            findings: file.findings,
+            waivers: file.waivers,
             reproductions: BTreeMap::new(),
         };
         (runner.log)(&format!("seed {seed}  {}", out.display()));
@@ -190,7 +191,7 @@ impl Gate {
         if results.len() < runs.len() {
             log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
         }
-        // The random runs that were quicker do not stand for it.
+        // An unfinished sweep counts as unknown, even if the campaign's random runs were all valid.
         for QueuedRun { campaign, seed, .. } in runs.iter().filter(|run| run.sweep_shard.is_some()) {
             let reason = "no worker has finished the sweep. Raise the budget".to_owned();
             results.entry((campaign.clone(), *seed)).or_insert(RunResult {
@@ -214,7 +215,8 @@ impl Gate {
     pub fn results(&self) -> Results {
         let mut results = self.results.clone();
         for (name, runs) in &mut results.campaigns {
-            // The ledger also has the runs of earlier commands, those that await their repetitions, and the repetitions.
+            // The ledger adds the runs from before a resume, the runs that have not been reproduced yet, and
+            // the repetitions.
             runs.extend(self.ledger.results(name));
             runs.sort_by_key(|run| {
                 (run.seed, Reverse((run.is(Validity::Invalid), run.validity.is_none(), run.validity)))
@@ -227,7 +229,7 @@ impl Gate {
         results
     }
 
-    /// Returns its ledger.
+    /// Returns the gate's ledger.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
     }
@@ -252,17 +254,17 @@ impl Gate {
         campaigns.try_for_each(|campaign| campaign.write_list(&results.campaigns[&campaign.name]))
     }
 
-    /// Returns the findings that have not expired.
-    fn known(&self) -> Findings {
-        let mut known = self.results.findings.clone();
-        known.retain(|_, finding| finding.expires >= self.results.day);
+    /// Returns the waivers that have not expired.
+    fn known(&self) -> Waivers {
+        let mut known = self.results.waivers.clone();
+        known.retain(|_, waiver| waiver.expires >= self.results.day);
         known
     }
 
-    /// Returns a runner whose sweep ends at a new failure of this campaign, and shares the rest of the budget with the later sweeps.
+    /// Returns a runner whose sweep ends at a new violation of this campaign, and shares the rest of the budget with the later sweeps.
     fn runner_of(&self, index: usize) -> Runner {
         let share = self.ledger.budget_left().map(|left| left.div_f64((self.campaigns.len() - index) as f64));
-        let mut runner = knowing(&self.runner, &self.campaigns[index].name, self.known());
+        let mut runner = with_waivers(&self.runner, &self.campaigns[index].name, self.known());
         runner.sweep.deadline = share.and_then(|share| Instant::now().checked_add(share));
         runner
     }
@@ -314,8 +316,8 @@ impl Gate {
     }
 }
 
-/// Returns a runner whose runs and sweeps go on after the `known` failures of a campaign.
-fn knowing(runner: &Runner, campaign: &str, known: Findings) -> Runner {
+/// Returns a runner whose runs and sweeps continue past the violations that have a waiver in `known`.
+fn with_waivers(runner: &Runner, campaign: &str, known: Waivers) -> Runner {
     let (mut runner, campaign) = (runner.clone(), campaign.to_owned());
     runner.known = known
         .keys()
@@ -339,7 +341,7 @@ fn execute_queued(run: &QueuedRun, out: &Path, runner: &Runner) -> anyhow::Resul
     let RunRequest { options, .. } =
         serde_json::from_value(run.request.clone()).context("reading the queued run")?;
     let options = TestOptions { out: Some(out.to_owned()), name: Some(run.campaign.clone()), ..options };
-    let mut runner = knowing(runner, &run.campaign, run.known.clone());
+    let mut runner = with_waivers(runner, &run.campaign, run.known.clone());
     runner.prefers_real_nodes = run.is_for_real_nodes;
     if let Some(shard) = &run.sweep_shard {
         runner.sweep.shard = shard.parse().map_err(anyhow::Error::msg)?;

@@ -30,14 +30,15 @@ use crate::RunResult;
 const STREAM: &str = "labrys";
 /// The consumer that all workers share, so that each run goes to one of them.
 const WORKERS: &str = "workers";
-/// A run without a heartbeat for this long is redelivered.
+/// A run without a heartbeat for this long is redelivered. A shorter time would replace a dead worker sooner,
+/// but repeat more runs of slow ones.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this many deliveries without a result, a run is reported as an error instead of being executed again. The run itself may be
 /// killing the workers, e.g. by exhausting their memory.
 const MAX_DELIVERIES: i64 = 5;
 /// If a gate has not polled for results for this long, its submitter is presumed dead and workers drop its runs.
 const SUBMITTER_TIMEOUT: Duration = Duration::from_secs(120);
-/// Maximum age of a message.
+/// Maximum age of a message, so that abandoned gates do not fill the server's disk.
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Timeout of a worker's request for a run.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,8 +9,8 @@ use anyhow::{Context, bail, ensure};
 use labrys_checker::failure::FailureId;
 use serde::{Deserialize, Serialize};
 
-use super::findings::{Day, Findings, covering};
 use super::summary::{Report, Summary};
+use super::waivers::{Day, Waivers, covering};
 use crate::RunResult;
 use crate::files::write_file;
 use crate::shard::MAX_SHARDS;
@@ -25,7 +25,7 @@ pub struct Results {
     pub schema: u32,
     /// The seed from which the seeds of all runs derive.
     pub seed: u64,
-    /// The day on which the gate ran, which decides whether a finding has expired.
+    /// The day on which the gate ran, which decides whether a waiver has expired.
     pub day: Day,
     /// Total number of shards.
     pub shard_count: u64,
@@ -35,13 +35,13 @@ pub struct Results {
     pub interrupted: bool,
     /// The runs of each campaign, ordered by seed.
     pub campaigns: BTreeMap<String, Vec<RunResult>>,
-    /// The known failures.
-    pub findings: Findings,
-    /// How to repeat each new failure, by signature.
+    /// The waivers.
+    pub waivers: Waivers,
+    /// How to repeat each new violation, by signature.
     pub reproductions: BTreeMap<String, Reproduction>,
 }
 
-/// A new failure, repeated with the same seed.
+/// A new violation, repeated with the same seed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reproduction {
     pub file: PathBuf,
@@ -56,7 +56,7 @@ pub struct Reproduction {
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     New,
-    /// The failure is listed as a finding, but that finding has expired. Counts as new.
+    /// The violation has a waiver, but it has expired. Counts as new.
     Expired,
     Known,
 }
@@ -129,7 +129,7 @@ impl Results {
             ("seed", self.seed != other.seed),
             ("number of shards", self.shard_count != other.shard_count),
             ("campaigns", !self.campaigns.keys().eq(other.campaigns.keys())),
-            ("findings", self.findings != other.findings),
+            ("waivers", self.waivers != other.waivers),
         ];
         if let Some((what, _)) = differing.iter().find(|(_, differs)| *differs) {
             bail!("the shards differ in their {what}. Run all shards with the same files and --seed");
@@ -150,9 +150,9 @@ impl Results {
     }
 
     pub(super) fn status(&self, campaign: &str, failure: &FailureId) -> Status {
-        match covering(&self.findings, campaign, failure) {
+        match covering(&self.waivers, campaign, failure) {
             None => Status::New,
-            Some((_, finding)) if finding.expires < self.day => Status::Expired,
+            Some((_, waiver)) if waiver.expires < self.day => Status::Expired,
             Some(_) => Status::Known,
         }
     }

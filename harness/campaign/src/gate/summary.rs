@@ -12,10 +12,10 @@ use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
 use serde::Serialize;
 
-use super::findings::{Finding, can_be_known, covering, signature};
 use super::results::{Reproduction, Results, Status};
+use super::waivers::{Waiver, can_be_known, covering, signature};
 use crate::files::from_here;
-use crate::result::{Swept, evidence};
+use crate::result::{SweepProgress, evidence};
 
 /// The exit code if results are missing because the harness or the environment failed.
 pub(super) const INCOMPLETE: u8 = 255;
@@ -30,22 +30,22 @@ pub struct Report<'a> {
     pub summary: &'a Summary<'a>,
 }
 
-/// The results of a gate, grouped by campaign and by kind of failure.
+/// The results of a gate, grouped by campaign and by kind of violation.
 #[derive(Debug, Serialize)]
 pub struct Summary<'a> {
     pub(super) exit_code: u8,
     pub(super) campaigns: BTreeMap<&'a str, Counts>,
     /// Keyed by signature.
-    pub(super) failures: BTreeMap<String, FailureKind<'a>>,
-    /// Known failures that occurred in no run. Empty if shards or verdicts are missing, because the failures may have occurred there.
+    pub(super) violations: BTreeMap<String, ViolationKind<'a>>,
+    /// Known violations that occurred in no run. Empty if shards or verdicts are missing, because the violations may have occurred there.
     pub(super) not_seen: Vec<&'a str>,
-    /// Checks that were unknown in runs with only known failures, by signature, with the first reason. Such a run counts as unknown.
+    /// Checks that were unknown in runs with only known violations, by signature, with the first reason. Such a run counts as unknown.
     undecided: BTreeMap<String, String>,
-    /// How far the sweep of each campaign that has one has come, over all shards.
-    sweeps: BTreeMap<&'a str, Swept>,
+    /// The progress of each campaign's sweep, summed over all shards.
+    sweeps: BTreeMap<&'a str, SweepProgress>,
     /// The number of runs that simulated campaigns have spent on real nodes.
     runs_on_real_nodes: usize,
-    /// How many more were meant to be, but did not start there.
+    /// Number of further runs that were meant for real nodes, but could not start there.
     not_started_on_real_nodes: usize,
     missing_shards: Vec<u64>,
     first_error: Option<String>,
@@ -58,17 +58,17 @@ pub struct Summary<'a> {
 pub struct Counts {
     pub runs: u64,
     pub valid: u64,
-    /// Invalid runs with at least one failure that is new, or whose finding has expired.
-    pub new_failures: u64,
-    pub known_failures: u64,
+    /// Invalid runs with at least one violation that is new, or whose waiver has expired.
+    pub new_violations: u64,
+    pub known_violations: u64,
     pub unknown: u64,
     /// Without a verdict, because the harness or the environment failed.
     pub environment: u64,
 }
 
-/// Failures with the same signature.
+/// Violations with the same signature.
 #[derive(Debug, Serialize)]
-pub struct FailureKind<'a> {
+pub struct ViolationKind<'a> {
     pub campaign: &'a str,
     pub violates: &'a FailureId,
     pub status: Status,
@@ -76,7 +76,7 @@ pub struct FailureKind<'a> {
     pub first_seed: u64,
     /// The violation in the first run.
     pub reason: &'a str,
-    pub finding: Option<&'a Finding>,
+    pub waiver: Option<&'a Waiver>,
     pub reproduction: Option<&'a Reproduction>,
     /// The directory of the first run, if it was kept.
     #[serde(skip)]
@@ -90,16 +90,17 @@ impl Counts {
             None => &mut self.environment,
             Some(Validity::Valid) => &mut self.valid,
             Some(Validity::Unknown) => &mut self.unknown,
-            Some(Validity::Invalid) if is_known => &mut self.known_failures,
-            Some(Validity::Invalid) => &mut self.new_failures,
+            Some(Validity::Invalid) if is_known => &mut self.known_violations,
+            Some(Validity::Invalid) => &mut self.new_violations,
         };
         *counter += 1;
     }
 
-    /// Returns the CI test case for the campaign as a whole. A run without a verdict makes it an error, unless the campaign also has a
-    /// new failure. In that case it is only unknown, so that the error does not hide the failure.
+    /// Returns the CI test case for the campaign as a whole. A run without a verdict makes it an error,
+    /// unless the campaign also has a new violation. In that case it is only unknown, so that the error does
+    /// not hide the violation.
     fn case(&self, first_error: Option<&str>, interrupted: bool) -> Case {
-        let validity = if self.environment > 0 && self.new_failures == 0 {
+        let validity = if self.environment > 0 && self.new_violations == 0 {
             None
         } else if self.environment + self.unknown > 0 || self.runs == 0 || interrupted {
             Some(Validity::Unknown)
@@ -117,8 +118,8 @@ impl Counts {
         [
             ("runs", self.runs),
             ("valid", self.valid),
-            ("new failures", self.new_failures),
-            ("known failures", self.known_failures),
+            ("new violations", self.new_violations),
+            ("known violations", self.known_violations),
             ("unknown", self.unknown),
             ("environment", self.environment),
         ]
@@ -129,7 +130,7 @@ impl<'a> Summary<'a> {
     /// Summarizes `results`. `missing_shards` are the shards that were expected but are absent.
     pub fn of(results: &'a Results, missing_shards: Vec<u64>) -> Summary<'a> {
         let mut campaigns: BTreeMap<&str, Counts> = BTreeMap::new();
-        let mut failures: BTreeMap<String, FailureKind<'a>> = BTreeMap::new();
+        let mut violations: BTreeMap<String, ViolationKind<'a>> = BTreeMap::new();
         let (mut first_error, mut undecided, mut excused) = (None, BTreeMap::new(), Vec::new());
         for (name, runs) in &results.campaigns {
             let counts = campaigns.entry(name).or_default();
@@ -138,21 +139,21 @@ impl<'a> Summary<'a> {
                 for violation in &run.violates {
                     let signature = signature(name, &violation.id);
                     let status = results.status(name, &violation.id);
-                    let (key, finding) = covering(&results.findings, name, &violation.id).unzip();
+                    let (key, waiver) = covering(&results.waivers, name, &violation.id).unzip();
                     excused.extend(key.cloned());
                     is_known &= status == Status::Known;
-                    let new = FailureKind {
+                    let new = ViolationKind {
                         campaign: name,
                         violates: &violation.id,
                         status,
                         runs: 0,
                         first_seed: run.seed,
                         reason: &violation.message,
-                        finding,
+                        waiver,
                         reproduction: results.reproductions.get(&signature),
                         run_directory: run.directory_of(&violation.id),
                     };
-                    failures.entry(signature).or_insert(new).runs += 1;
+                    violations.entry(signature).or_insert(new).runs += 1;
                 }
                 let mut validity = run.validity;
                 if is_known {
@@ -162,7 +163,7 @@ impl<'a> Summary<'a> {
                             excused.push(signature);
                         } else {
                             let advice = if can_be_known(&check.id) {
-                                ". If a known failure causes this, list it in the findings too"
+                                ". If a known violation causes this, add a waiver for this check too"
                             } else {
                                 ""
                             };
@@ -182,14 +183,14 @@ impl<'a> Summary<'a> {
             && results.missing_shards().is_empty()
             && first_error.is_none();
         let not_seen = results
-            .findings
+            .waivers
             .keys()
-            .filter(|known| is_complete && !failures.contains_key(*known) && !excused.contains(known));
+            .filter(|known| is_complete && !violations.contains_key(*known) && !excused.contains(known));
         let not_seen = not_seen.map(String::as_str).collect();
         Summary {
             exit_code: exit_code(&campaigns, &missing_shards, results.interrupted),
             campaigns,
-            failures,
+            violations,
             not_seen,
             undecided,
             sweeps,
@@ -201,10 +202,10 @@ impl<'a> Summary<'a> {
         }
     }
 
-    /// Returns the exit code: 0 no new failure, 1 a new failure, 2 unknown.
+    /// Returns the exit code: 0 no new violation, 1 a new violation, 2 unknown.
     ///
     /// # Errors
-    /// There is no new failure, but runs or shards have no result.
+    /// There is no new violation, but runs or shards have no result.
     pub fn outcome(&self) -> anyhow::Result<u8> {
         match (self.exit_code, &self.first_error) {
             (INCOMPLETE, Some(error)) => bail!("some runs ended without a verdict. The first: {error}"),
@@ -213,7 +214,7 @@ impl<'a> Summary<'a> {
         }
     }
 
-    /// Returns the summary for the terminal: missing shards, the verdict, a table of campaigns, and the failures.
+    /// Returns the summary for the terminal: missing shards, the verdict, a table of campaigns, and the violations.
     pub fn text(&self) -> String {
         let mut text = String::new();
         if !self.missing_shards.is_empty() {
@@ -233,7 +234,7 @@ impl<'a> Summary<'a> {
         for (campaign, swept) in &self.sweeps {
             let _ = writeln!(text, "sweep of {campaign}: {swept}");
         }
-        for (signature, kind) in &self.failures {
+        for (signature, kind) in &self.violations {
             text.push_str(&kind.text(signature));
         }
         for (signature, reason) in &self.undecided {
@@ -242,19 +243,22 @@ impl<'a> Summary<'a> {
         }
         for signature in &self.not_seen {
             let prefix = format!("{signature}/");
-            let is_refused = |(name, kind): (&String, &FailureKind<'_>)| {
+            let is_refused = |(name, kind): (&String, &ViolationKind<'_>)| {
                 name.starts_with(&prefix) && kind.status == Status::New
             };
-            let _ = if self.failures.iter().any(is_refused) {
-                writeln!(text, "too wide: {signature} excuses nothing. List each failure by its whole name")
+            let _ = if self.violations.iter().any(is_refused) {
+                writeln!(
+                    text,
+                    "too wide: {signature} waives nothing. A waiver needs the full name of one violation"
+                )
             } else {
-                writeln!(text, "not seen again: {signature}. If it is fixed, remove it from the findings")
+                writeln!(text, "not seen again: {signature}. If it is fixed, remove its waiver")
             };
         }
         text
     }
 
-    /// Returns a suite per campaign for CI, with one case for its runs and one per kind of failure.
+    /// Returns a suite per campaign for CI, with one case for its runs and one per kind of violation.
     pub fn suites(&self) -> Vec<Suite> {
         let of_campaign = |(name, counts): (&&str, &Counts)| {
             let mut cases = vec![counts.case(self.first_error.as_deref(), self.interrupted)];
@@ -266,7 +270,7 @@ impl<'a> Summary<'a> {
                 };
                 cases.push(Case::new("the sweep", "", Some(validity), &swept.to_string(), ""));
             }
-            let own = self.failures.iter().filter(|(_, kind)| kind.campaign == *name);
+            let own = self.violations.iter().filter(|(_, kind)| kind.campaign == *name);
             cases.extend(own.map(|(signature, kind)| kind.case(signature)));
             Suite::of_campaign(name, cases)
         };
@@ -279,18 +283,18 @@ impl<'a> Summary<'a> {
     }
 
     fn headline(&self) -> String {
-        let new = self.failures.values().filter(|kind| kind.status != Status::Known).count();
+        let new = self.violations.values().filter(|kind| kind.status != Status::Known).count();
         match self.exit_code {
-            0 => format!("{}: no new failure", word(Validity::Valid)),
-            1 => format!("{}: new kinds of failures: {new}", word(Validity::Invalid)),
+            0 => format!("{}: no new violation", word(Validity::Valid)),
+            1 => format!("{}: new kinds of violations: {new}", word(Validity::Invalid)),
             2 if self.interrupted => {
-                format!("{}: no new failure, but the gate was interrupted", word(Validity::Unknown))
+                format!("{}: no new violation, but the gate was interrupted", word(Validity::Unknown))
             }
             2 if self.sweeps.values().any(|sweep| sweep.left > 0) => format!(
-                "{}: no new failure, but a sweep has not tried all its points",
+                "{}: no new violation, but a sweep has not tried all its points",
                 word(Validity::Unknown)
             ),
-            2 => format!("{}: no new failure, but some results are unknown", word(Validity::Unknown)),
+            2 => format!("{}: no new violation, but some results are unknown", word(Validity::Unknown)),
             _ if self.first_error.is_none() => "no verdict: the results are not complete".to_owned(),
             _ => "no verdict: the environment failed, so some results are missing".to_owned(),
         }
@@ -314,8 +318,8 @@ impl<'a> Summary<'a> {
     }
 }
 
-fn sweeps(results: &Results) -> BTreeMap<&str, Swept> {
-    let mut sums: BTreeMap<&str, Swept> = BTreeMap::new();
+fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
+    let mut sums: BTreeMap<&str, SweepProgress> = BTreeMap::new();
     for (campaign, runs) in &results.campaigns {
         for part in runs.iter().filter_map(|run| run.sweep.as_ref()) {
             let sum = sums.entry(campaign).or_default();
@@ -331,11 +335,11 @@ fn count_runs(results: &Results, counts: fn(&crate::RunResult) -> bool) -> usize
     results.campaigns.values().flatten().filter(|run| counts(run)).count()
 }
 
-/// Returns the exit code. A new failure takes precedence over missing results, because the gate would fail whatever the missing results
-/// were.
+/// Returns the exit code. A new violation takes precedence over missing results, because the gate would fail
+/// whatever the missing results were.
 fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interrupted: bool) -> u8 {
     let any = |has: fn(&Counts) -> bool| campaigns.values().any(has);
-    if any(|counts| counts.new_failures > 0) {
+    if any(|counts| counts.new_violations > 0) {
         1
     } else if interrupted {
         2
@@ -348,7 +352,7 @@ fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interru
     }
 }
 
-impl FailureKind<'_> {
+impl ViolationKind<'_> {
     fn text(&self, signature: &str) -> String {
         let title = self.title(signature);
         if self.status == Status::Known {
@@ -356,7 +360,7 @@ impl FailureKind<'_> {
         }
         let evidence: String = self.evidence().lines().map(|line| format!("  {line}\n")).collect();
         let advice = if self.violates.is_bare_exit_code() {
-            "  An exit code cannot be listed as known. For the names of tests, have the command write JUnit XML to {results}/junit.xml\n"
+            "  An exit code cannot be waived. For the names of tests, have the command write JUnit XML to {results}/junit.xml\n"
         } else {
             ""
         };
@@ -375,11 +379,11 @@ impl FailureKind<'_> {
     }
 
     fn title(&self, signature: &str) -> String {
-        let FailureKind { runs, first_seed, .. } = self;
-        let status = match (self.status, self.finding) {
-            (Status::Known, Some(finding)) => format!("known until {} ({})", finding.expires, finding.ticket),
-            (Status::Expired, Some(finding)) => {
-                format!("expired on {} ({})", finding.expires, finding.ticket)
+        let ViolationKind { runs, first_seed, .. } = self;
+        let status = match (self.status, self.waiver) {
+            (Status::Known, Some(waiver)) => format!("known until {} ({})", waiver.expires, waiver.ticket),
+            (Status::Expired, Some(waiver)) => {
+                format!("expired on {} ({})", waiver.expires, waiver.ticket)
             }
             _ => "new".to_owned(),
         };
@@ -392,8 +396,8 @@ impl FailureKind<'_> {
         self.run_directory.and_then(|directory| evidence(directory, self.violates)).unwrap_or_default()
     }
 
-    /// Returns a line for each of these that is known: the reproduction rate, the path of the report, and the command that repeats the
-    /// failure.
+    /// Returns a line for each of these that is known: the reproduction rate, the path of the report, and the
+    /// command that repeats the violation.
     fn next_steps(&self) -> String {
         let repeated = self.reproduction.filter(|it| it.repetitions > 0).map(
             |Reproduction { repetitions, failed, .. }| {
@@ -403,7 +407,8 @@ impl FailureKind<'_> {
         let page = self.run_directory.map(|directory| from_here(directory.join("report/index.html")));
         let report = page.map(|page| format!("  report  {page}\n"));
         let repeat = self.reproduction.map(|again| {
-            // Only the run's own file has the record beside it with which a replay is compared.
+            // Prefer the run's own campaign file: only that has the recording beside it, with which a replay
+            // is compared.
             let file = match self.run_directory.map(RunDirectory::open) {
                 Some(Ok(run)) if again.testbed.capabilities().replays => run.config(),
                 _ => again.file.clone(),

@@ -1,4 +1,4 @@
-//! Tests of known findings, exit codes and merging.
+//! Tests of waivers, exit codes and merging.
 
 use std::time::UNIX_EPOCH;
 
@@ -6,9 +6,9 @@ use anyhow::anyhow;
 use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::{Anomaly, Validity};
 
-use super::findings::Finding;
 use super::results::Reproduction;
 use super::summary::{Counts, INCOMPLETE};
+use super::waivers::Waiver;
 use super::*;
 
 /// Returns a run with this verdict and one violation for each of `checkers`.
@@ -37,11 +37,11 @@ fn day(number: u64) -> Day {
     Day::of(UNIX_EPOCH + Duration::from_secs(number * 24 * 60 * 60))
 }
 
-/// A shard of a gate with the campaign `a`, on day 10. Its findings expire on the given days.
-fn shard(number: u64, count: u64, runs: Vec<RunResult>, findings: &[(&str, u64)]) -> Results {
-    let finding = |(signature, expires): &(&str, u64)| {
-        let finding = Finding { since: day(1), ticket: "12".to_owned(), expires: day(*expires) };
-        ((*signature).to_owned(), finding)
+/// A shard of a gate with the campaign `a`, on day 10. Its waivers expire on the given days.
+fn shard(number: u64, count: u64, runs: Vec<RunResult>, waivers: &[(&str, u64)]) -> Results {
+    let waiver = |(signature, expires): &(&str, u64)| {
+        let waiver = Waiver { since: day(1), ticket: "12".to_owned(), expires: day(*expires) };
+        ((*signature).to_owned(), waiver)
     };
     Results {
         schema: Results::SCHEMA,
@@ -51,13 +51,13 @@ fn shard(number: u64, count: u64, runs: Vec<RunResult>, findings: &[(&str, u64)]
         shards: BTreeSet::from([number]),
         interrupted: false,
         campaigns: BTreeMap::from([("a".to_owned(), runs)]),
-        findings: findings.iter().map(finding).collect(),
+        waivers: waivers.iter().map(waiver).collect(),
         reproductions: BTreeMap::new(),
     }
 }
 
-fn whole(runs: Vec<RunResult>, findings: &[(&str, u64)]) -> Results {
-    shard(1, 1, runs, findings)
+fn whole(runs: Vec<RunResult>, waivers: &[(&str, u64)]) -> Results {
+    shard(1, 1, runs, waivers)
 }
 
 fn exit_code(results: &Results) -> u8 {
@@ -68,9 +68,9 @@ fn exit_code(results: &Results) -> u8 {
 fn signatures_ignore_keys_and_times() {
     let results = whole(vec![invalid(1, &["linearizable"]), invalid(2, &["linearizable"])], &[]);
     let summary = Summary::of(&results, Vec::new());
-    let kinds: Vec<_> = summary.failures.iter().map(|(name, kind)| (name.as_str(), kind.runs)).collect();
+    let kinds: Vec<_> = summary.violations.iter().map(|(name, kind)| (name.as_str(), kind.runs)).collect();
     assert_eq!(kinds, [("a/linearizable", 2)]);
-    assert_eq!(summary.failures["a/linearizable"].first_seed, 1);
+    assert_eq!(summary.violations["a/linearizable"].first_seed, 1);
 }
 
 #[test]
@@ -78,17 +78,17 @@ fn a_run_is_known_only_if_all_its_violations_are() {
     let known = [("a/linearizable", 10)];
     let results = whole(vec![valid(1), invalid(2, &["linearizable"])], &known);
     let summary = Summary::of(&results, Vec::new());
-    let expected = Counts { runs: 2, valid: 1, known_failures: 1, ..Counts::default() };
+    let expected = Counts { runs: 2, valid: 1, known_violations: 1, ..Counts::default() };
     assert_eq!((summary.exit_code, summary.campaigns["a"]), (0, expected));
     let results = whole(vec![invalid(2, &["linearizable", "replicas-agree"])], &known);
     let summary = Summary::of(&results, Vec::new());
-    assert_eq!((summary.exit_code, summary.campaigns["a"].new_failures), (1, 1));
+    assert_eq!((summary.exit_code, summary.campaigns["a"].new_violations), (1, 1));
     assert!(summary.text().contains("new: a/replicas-agree"), "{}", summary.text());
 }
 
 #[test]
 fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
-    // The exit codes with an entry for the failure, and with one for its checker.
+    // The exit codes with a waiver for the violation, and with one for its checker.
     let table = [
         ("linearizable", Anomaly::StaleRead, None, [0, 0]),
         ("isolation", Anomaly::G2, None, [0, 0]),
@@ -140,7 +140,7 @@ fn ci_output_has_one_suite_per_campaign_and_fails_only_new_failures() {
         whole(vec![valid(1), invalid(2, &["linearizable", "replicas-agree"])], &[("a/linearizable", 10)]);
     let suites = Summary::of(&results, Vec::new()).suites();
     assert_eq!(suites.len(), 1);
-    assert_eq!(suites[0].cases[0].reason, "Runs: 2, valid: 1, new failures: 1");
+    assert_eq!(suites[0].cases[0].reason, "Runs: 2, valid: 1, new violations: 1");
     let cases = suites[0].cases.iter().map(|case| (case.checker.as_str(), case.validity));
     let expected = [
         ("the campaign ran", Some(Validity::Valid)),
@@ -159,7 +159,7 @@ fn a_pipeline_does_not_show_a_known_failure_as_a_success() {
     assert!(junit.contains(&format!("<skipped message=\"{known}\">")), "{junit}");
     assert!(junit.contains("failures=\"0\" errors=\"0\""), "{junit}");
     let markdown = labrys_reports::ci::markdown(&suites);
-    assert!(markdown.starts_with("### ✓ NO NEW FAILURE: a\n") && markdown.contains(known), "{markdown}");
+    assert!(markdown.starts_with("### ✓ NO NEW VIOLATION: a\n") && markdown.contains(known), "{markdown}");
     assert!(!markdown.contains("VALID"), "{markdown}");
 }
 
@@ -181,7 +181,7 @@ fn a_new_failure_names_the_report_of_its_first_run_and_a_known_one_does_not() {
 }
 
 #[test]
-fn an_expired_finding_counts_as_new_from_the_next_day_on() {
+fn an_expired_waiver_counts_as_new_from_the_next_day_on() {
     let on = |expires: u64| whole(vec![invalid(1, &["linearizable"])], &[("a/linearizable", expires)]);
     assert_eq!((exit_code(&on(10)), exit_code(&on(9))), (0, 1));
     let results = on(9);
@@ -190,7 +190,7 @@ fn an_expired_finding_counts_as_new_from_the_next_day_on() {
 }
 
 #[test]
-fn an_unseen_finding_is_reported_only_with_all_shards() {
+fn an_unseen_waiver_is_reported_only_with_all_shards() {
     let known = [("a/linearizable", 10), ("a/replicas-agree", 10)];
     let runs = || vec![invalid(1, &["linearizable"])];
     assert_eq!(Summary::of(&whole(runs(), &known), Vec::new()).not_seen, ["a/replicas-agree"]);
@@ -253,7 +253,7 @@ fn shards_of_different_gates_are_not_joined() {
         ("seed", Results { seed: 2, ..first.clone() }),
         ("number of shards", shard(2, 3, Vec::new(), &[])),
         ("campaigns", Results { campaigns: BTreeMap::new(), ..first.clone() }),
-        ("findings", shard(2, 2, Vec::new(), &[("a/linearizable", 10)])),
+        ("waivers", shard(2, 2, Vec::new(), &[("a/linearizable", 10)])),
     ];
     for (message, other) in others {
         let error = first.clone().join(other).expect_err(message).to_string();
@@ -279,7 +279,7 @@ fn results_can_move_to_another_directory_and_are_read_back() {
     fs::rename(here.join(FILE), there.join(FILE)).expect("moved");
     let read = Results::read(&there).expect("read");
     assert_eq!(read.reproductions["a/linearizable"], reproduction(&there));
-    assert_eq!((&read.campaigns, &read.findings), (&results.campaigns, &results.findings));
+    assert_eq!((&read.campaigns, &read.waivers), (&results.campaigns, &results.waivers));
     fs::write(there.join(FILE), r#"{"schema": 99}"#).expect("written");
     let error = Results::read(&there).expect_err("another version").to_string();
     assert!(error.contains("version 99 cannot be read"), "{error}");

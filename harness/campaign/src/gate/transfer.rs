@@ -20,14 +20,16 @@ const BUCKET: &str = "labrys-runs";
 const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 /// Time limit of one transfer. An archive with missing parts would otherwise be awaited for ever.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Bounds the memory of a transfer, which holds the whole archive.
 const MAX_PACKED_BYTES: usize = 64 << 20;
+/// Bounds the disk space that an untrusted archive can take.
 const MAX_UNPACKED_BYTES: u64 = 512 << 20;
 const TOO_LARGE: &str = "a run may take at most 512 MiB, and 64 MiB when it is compressed";
 
 /// Stores the run in `directory` for `gate`, and returns the number of its archive.
 pub async fn send(server: &jetstream::Context, gate: &str, directory: PathBuf) -> Result<u64> {
     let packed = tokio::task::spawn_blocking(move || pack(&directory)).await??;
-    // Two workers may perform the same run, so its seed would not do.
+    // The seed is not unique, because two workers may execute the same run.
     let number = SystemTime::UNIX_EPOCH.elapsed()?.as_nanos() as u64;
     let config = object_store::Config { bucket: BUCKET.to_owned(), max_age: MAX_AGE, ..Default::default() };
     let store = server.create_object_store(config).await?;

@@ -21,7 +21,7 @@ use crate::{RunResult, configure};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Entry {
-    /// A series starts. Earlier entries are those of one that was given up.
+    /// A series starts. Any earlier entries belong to an abandoned series.
     Series {
         seed: u64,
     },
@@ -31,7 +31,8 @@ pub(super) enum Entry {
         result: Box<RunResult>,
         spent: Duration,
     },
-    /// The machines have kept a seed from ending. That counts until a later command has tried it again.
+    /// A run could not finish because machines were unavailable. This result stands until a resumed series
+    /// retries the seed.
     Prevented {
         campaign: String,
         result: Box<RunResult>,
@@ -41,7 +42,7 @@ pub(super) enum Entry {
 }
 
 impl Entry {
-    /// Returns its campaign and its run directory.
+    /// Returns the entry's campaign and run directory.
     fn place(&mut self) -> Option<(&str, Option<&mut PathBuf>)> {
         match self {
             Entry::Series { .. } | Entry::Finished => None,
@@ -60,7 +61,7 @@ pub(super) struct LedgerFile {
     file: Option<File>,
     /// The end of the last complete line.
     end_bytes: u64,
-    /// The lines that a full disk has refused so far.
+    /// Lines that could not be written yet, because the disk was full.
     unwritten: Vec<u8>,
 }
 

@@ -1,9 +1,9 @@
-//! [`Ledger`]: what lets a series or a gate run unattended.
+//! [`Ledger`]: a durable record of runs, which lets a series or a gate run unattended and be resumed.
 //!
-//! - Each run is noted in a [file](mod@file) when it begins and when it ends. A command that resumes goes through its seeds again, and
-//!   gets the results from there.
-//! - A run that was killed is still checked, and what it has left on other machines is [fetched](salvage).
-//! - A run that lacks a machine waits, and one that has lost a machine is repeated. A violation counts in any case.
+//! - The start and the end of each run are logged to a [file](mod@file). A resumed series goes through its
+//!   seeds again, and takes the finished results from there.
+//! - A run that was killed is still checked, and its files on remote machines are [fetched](salvage).
+//! - A run waits for an unavailable machine, and is repeated if it loses one. A violation counts in any case.
 //! - Old runs are [trimmed](retention), so that the disk does not fill up.
 
 mod file;
@@ -29,17 +29,19 @@ use self::salvage::Attempt;
 use crate::files::from_here;
 use crate::{Message, RunRequest, RunResult, Runner};
 
-/// How long a series without a budget waits for machines that have worked: enough for a server to reboot.
+/// How long a series without a budget waits for a lost machine: long enough for a server to reboot.
 const WAIT_WITHOUT_BUDGET: Duration = Duration::from_secs(600);
+/// Pause between attempts to reach a machine. It trades wasted logins against noticing its return late.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// If a seed loses a machine this often, the system itself may be what brings it down.
+/// Maximum number of times that one seed may lose a machine. Beyond that, the system under test may itself be
+/// bringing the machine down.
 const MAX_LOSSES_PER_SEED: usize = 5;
 
-/// No run on other machines begins with less free space here. A history has some megabytes.
+/// Free local disk space that is required to start a remote run. A history takes a few megabytes.
 const MIN_FREE_MIB: u64 = 16;
 
-/// Says which series a [`Ledger`] is for.
+/// Identifies the series or gate that a [`Ledger`] records.
 pub struct Subject<'a> {
     /// The directory of its runs.
     pub out: &'a Path,
@@ -47,11 +49,12 @@ pub struct Subject<'a> {
     pub name: &'a str,
     /// The valid options of each campaign, by the name of its runs.
     pub campaigns: BTreeMap<String, TestOptions>,
-    /// Whatever else chooses the runs. Only a command with the same text and the same campaigns can resume.
+    /// Any other settings that select the runs, as text. Resuming requires the same text and the same
+    /// campaigns.
     pub selection: String,
-    /// The first seed, unless an earlier command has chosen one.
+    /// The first seed. A resumed series keeps its original one instead.
     pub seed: u64,
-    /// The time for all commands together.
+    /// The time budget, including the time spent before a resume.
     pub budget: Option<Duration>,
     /// Whether to go on with an interrupted command, if there is one.
     pub resume: bool,
@@ -76,9 +79,9 @@ struct State {
     file: LedgerFile,
     /// The results that count, by campaign, in the order in which they came.
     results: BTreeMap<String, Vec<RunResult>>,
-    /// Those of earlier commands that this one has not asked for yet, by campaign and seed.
+    /// Results from before a resume that have not been requested again yet, by campaign and seed.
     unclaimed: BTreeMap<(String, u64), Vec<RunResult>>,
-    /// The seeds that earlier commands have given up on for lack of machines.
+    /// Runs from before a resume that were abandoned because machines were unavailable.
     prevented: BTreeMap<(String, u64), RunResult>,
     /// The runs that still lack their verdict, their report, or files from other machines.
     unsettled: Vec<Attempt>,
@@ -162,7 +165,8 @@ impl Ledger {
         drop(state);
         for attempt in unended.into_iter().filter(Attempt::has_result) {
             match attempt.check(&self.campaigns[&attempt.campaign]) {
-                // A valid run is repeated, because it may have been only one step in showing that a failure is fixed.
+                // A valid run is repeated, because it may have been only one step in showing that a violation
+                // is fixed.
                 Ok(result)
                     if result.is(Validity::Invalid)
                         || result.is(Validity::Unknown) && attempt.was_undisturbed() =>
@@ -188,7 +192,7 @@ impl Ledger {
         self.seed
     }
 
-    /// Returns the time that this command and the earlier ones have taken.
+    /// Returns the time spent so far, including that before a resume.
     pub fn spent(&self) -> Duration {
         self.spent_before.saturating_add(self.opened.elapsed())
     }
@@ -236,7 +240,7 @@ impl Ledger {
         }
     }
 
-    /// Counts a result. If a signal or a missing machine has spoilt it, a later command repeats its seed.
+    /// Records a result. If a signal or an unavailable machine cut the run short, resuming repeats its seed.
     pub(crate) fn add(&self, campaign: &str, result: &RunResult) {
         let mut state = lock(&self.state);
         state.count(campaign, result.clone());
@@ -253,7 +257,7 @@ impl Ledger {
         self.warn(state.file.append(&entry));
     }
 
-    /// Returns the result of a run: that of an earlier command, or a new one.
+    /// Returns the recorded result of a run if there is one, and otherwise performs the run.
     pub(crate) fn perform(&self, runner: &Runner, request: &RunRequest, seed: u64) -> RunResult {
         let campaign =
             request.options.name.as_ref().or(self.campaigns.keys().next()).expect("there is a campaign");
@@ -267,7 +271,7 @@ impl Ledger {
         loop {
             let known = self.violations(campaign, seed).len();
             self.settle();
-            // The last attempt may have been checked only now.
+            // The previous attempt may have turned out invalid now that it has been checked.
             if losses > 0
                 && let Some(result) = self.violations(campaign, seed).get(known)
             {
@@ -300,7 +304,7 @@ impl Ledger {
             if has_begun {
                 state.cut_short.extend(attempt.clone());
             }
-            state.unsettled.extend(attempt.map(|it| Attempt { is_void: !has_begun, ..it }));
+            state.unsettled.extend(attempt.map(|it| Attempt { never_began: !has_begun, ..it }));
         }
     }
 
@@ -345,7 +349,7 @@ impl Ledger {
                 return runner.log_new_warning(request, message);
             };
             let attempt =
-                Attempt { campaign: campaign.to_owned(), seed, directory, is_own: true, is_void: false };
+                Attempt { campaign: campaign.to_owned(), seed, directory, is_own: true, never_began: false };
             self.warn(lock(&self.state).file.append(&Entry::Began(attempt.clone())));
             *lock(&began) = Some(attempt);
         });
@@ -379,14 +383,15 @@ impl Ledger {
         is_worthwhile && self.has_machines(campaign) && interrupt::received().is_none()
     }
 
-    /// Completes the unsettled runs as far as possible, and trims old ones. Returns why some remain.
+    /// Fetches, checks and reports incomplete runs as far as possible, and trims old runs. Returns the errors
+    /// of those that remain incomplete.
     fn settle(&self) -> Vec<anyhow::Error> {
         let unsettled = std::mem::take(&mut lock(&self.state).unsettled);
         let mut errors = Vec::new();
         for attempt in unsettled {
             let on_violation = |result: &RunResult| {
                 if attempt.is_own && self.violations(&attempt.campaign, attempt.seed).is_empty() {
-                    self.add_after_all(&attempt, result);
+                    self.add_salvaged(&attempt, result);
                 }
             };
             match attempt.settle(&self.campaigns[&attempt.campaign], on_violation) {
@@ -403,19 +408,19 @@ impl Ledger {
         errors
     }
 
-    /// Counts a run that was cut short, but has found something.
-    fn add_after_all(&self, attempt: &Attempt, result: &RunResult) {
+    /// Records the result of a run that was cut short, but whose files show that something went wrong.
+    fn add_salvaged(&self, attempt: &Attempt, result: &RunResult) {
         lock(&self.state).cut_short.retain(|it| it.directory != attempt.directory);
         self.add(&attempt.campaign, result);
         (self.log)(&format!("{}: a run that was cut short is {result}", attempt.campaign));
     }
 
-    /// Takes a last look at a run whose files are all here, before some may be deleted.
+    /// Looks through a fully fetched run for node failures, before the retention policy may delete its files.
     fn retain(&self, attempt: &Attempt) {
         let is_cut_short = lock(&self.state).cut_short.iter().any(|it| it.directory == attempt.directory);
         let failure =
             is_cut_short.then(|| attempt.failure_in_files(&self.campaigns[&attempt.campaign])).flatten();
-        failure.iter().for_each(|result| self.add_after_all(attempt, result));
+        failure.iter().for_each(|result| self.add_salvaged(attempt, result));
         self.warn(lock(&self.state).retention.add(attempt, is_cut_short && failure.is_none()));
     }
 
@@ -426,11 +431,11 @@ impl Ledger {
         for attempt in cut_short.iter().filter(|it| it.has_history()) {
             let options = &self.campaigns[&attempt.campaign];
             match attempt.check(options) {
-                Ok(result) if result.is(Validity::Invalid) => self.add_after_all(attempt, &result),
+                Ok(result) if result.is(Validity::Invalid) => self.add_salvaged(attempt, &result),
                 Ok(_) => attempt
                     .failure_in_files(options)
                     .iter()
-                    .for_each(|result| self.add_after_all(attempt, result)),
+                    .for_each(|result| self.add_salvaged(attempt, result)),
                 // It may hold a violation, so the series cannot be valid.
                 Err(error) => {
                     lock(&self.state).count(&attempt.campaign, RunResult::failed(attempt.seed, &error))
@@ -446,7 +451,7 @@ impl Ledger {
             );
         }
         if state.is_unfinished() {
-            lines += "next    add --resume to go on\n";
+            lines += "next    add --resume to continue\n";
         }
         lines
     }

@@ -1,6 +1,6 @@
 //! Bounds the disk space of a series.
 //!
-//! The first and the smallest run of each problem stay complete. The others are *spare*: they lose their nodes' data at once. When the rest
+//! The first and the smallest run of each violation stay complete. The others are *spare*: they lose their nodes' data at once. When the rest
 //! of them exceeds an allowance, the oldest keep only their configuration, their faults and their verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use walkdir::WalkDir;
 use super::salvage::Attempt;
 use crate::runs::{self, SUMMARY};
 
-/// Room for about ten runs at the default rate.
+/// Disk space for spare runs: enough for about ten at the default rate of operations.
 const ALLOWANCE_BYTES: u64 = 100 << 20;
 
 #[derive(Debug, Default)]
@@ -36,19 +36,19 @@ struct Run {
     campaign: String,
     seed: u64,
     kinds: BTreeSet<Kind>,
-    /// Its faults and its milliseconds, as the list of problems compares them.
+    /// Its faults and its milliseconds, as the list of violations compares them.
     size: (usize, Option<u64>),
     /// Its disk space, once it is spare.
     spare_bytes: Option<u64>,
 }
 
-/// What a run is an example of.
+/// A class of runs, of which the first and the smallest are kept.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
-    /// As a series lists it.
-    Problem(String, bool, bool),
-    /// As a gate lists it.
-    Violation(String),
+    /// A violation or an unknown check, as a series groups them.
+    InSeries(String, bool, bool),
+    /// A violation, as a gate groups them.
+    InGate(String),
     /// Any other run that is not valid.
     Unexplained(Option<Validity>),
 }
@@ -62,16 +62,16 @@ impl Retention {
         if directory.verdict().exists() && !directory.history().exists() {
             return Ok(());
         }
-        let problems = summary.problems.iter().map(|problem| problem.identity());
+        let violations = summary.violations.iter().map(|violation| violation.identity());
         let mut kinds = BTreeSet::from_iter(
-            problems.map(|(name, clock, undecided)| Kind::Problem(name.to_owned(), clock, undecided)),
+            violations.map(|(name, clock, undecided)| Kind::InSeries(name.to_owned(), clock, undecided)),
         );
         if summary.validity == Some(Validity::Invalid) {
             kinds.extend(
-                Failure::all(&directory.read_verdict()?).iter().map(|it| Kind::Violation(it.id.to_string())),
+                Failure::all(&directory.read_verdict()?).iter().map(|it| Kind::InGate(it.id.to_string())),
             );
         } else if is_cut_short {
-            // It must not take the place of a run that counts.
+            // A run that was cut short must not displace a finished one as the example of a violation.
             kinds = [Kind::Unexplained(None)].into();
         } else if summary.validity != Some(Validity::Valid) && kinds.is_empty() {
             kinds.insert(Kind::Unexplained(summary.validity));
@@ -146,7 +146,7 @@ impl Retention {
             return String::new();
         }
         format!(
-            "deleted {} of these runs ({} MiB). Kept: every verdict, and the first and the smallest run of each problem\n",
+            "deleted {} of these runs ({} MiB). Kept: every verdict, and the first and the smallest run of each violation\n",
             parts.join(", and "),
             self.removed_bytes.div_ceil(1 << 20)
         )
@@ -162,7 +162,7 @@ fn disk_bytes(directory: &Path) -> u64 {
         .sum()
 }
 
-/// Deletes the large parts of a run. What a person has put beside them stays.
+/// Deletes the large files of a run, but none that the user has added.
 fn trim(run: &RunDirectory) -> Result<()> {
     let kept = [run.path().join(SUMMARY), run.spec(), run.schedule(), run.suite(), run.recording()];
     for part in [run.history(), run.nodes(), run.report(), run.internal()].iter().filter(|part| part.exists())
@@ -188,19 +188,19 @@ mod tests {
     use crate::files::write_file;
 
     #[test]
-    fn the_first_and_the_smallest_run_of_each_problem_stay_complete_and_every_verdict_stays() {
+    fn the_first_and_the_smallest_run_of_each_violation_stay_complete_and_every_verdict_stays() {
         const FILES: [&str; 4] = ["verdict.json", "notes.txt", "history.jsonl", "nodes/n1/data/wal"];
         let out = tempfile::tempdir().unwrap();
         let mut retention = Retention::default();
         let runs = [("a", 5), ("a", 3), ("", 1), ("a b", 9), ("a", 2), ("a", 4), ("a", 7)];
-        for (seed, (problems, faults)) in (0..).zip(runs) {
+        for (seed, (violations, faults)) in (0..).zip(runs) {
             let path = out.path().join(format!("{seed}"));
             FILES.iter().for_each(|file| write_file(&path.join(file), "x").unwrap());
             retention.runs.push(Run {
                 directory: RunDirectory::in_empty(path).unwrap(),
                 campaign: String::new(),
                 seed,
-                kinds: problems.split_whitespace().map(|name| Kind::Violation(name.to_owned())).collect(),
+                kinds: violations.split_whitespace().map(|name| Kind::InGate(name.to_owned())).collect(),
                 size: (faults, None),
                 spare_bytes: None,
             });

@@ -13,7 +13,7 @@ use labrys_harness::heal::Leftovers;
 use labrys_harness::machines::local_files;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{Recorded, check_later};
-use labrys_harness::under_test::{CLIENT_ASSERTIONS, first_failed_assertion, first_reported_failure};
+use labrys_harness::under_test::{CLIENT_ASSERTIONS, first_failed_assertion, first_reported_violation};
 use labrys_seed::Seed;
 use labrys_testbed::agent::VANISHED;
 use labrys_testbed::{Healing, LocalHost, heal_machines, lifecycle};
@@ -31,9 +31,9 @@ pub(super) struct Attempt {
     /// Whether it belongs to this series, which may then delete its files.
     #[serde(skip)]
     pub is_own: bool,
-    /// Whether it has only found that the machines were not there yet.
+    /// Whether the run never began, because its machines were unavailable.
     #[serde(skip)]
-    pub is_void: bool,
+    pub never_began: bool,
 }
 
 impl Attempt {
@@ -42,7 +42,8 @@ impl Attempt {
             .is_ok_and(|run| run.history().metadata().is_ok_and(|it| it.len() > 0))
     }
 
-    /// Returns whether its history can give the result of its seed. That of a sweep has only listed the points.
+    /// Returns whether checking the history gives the seed's result. It does not for a sweep, whose first run
+    /// only lists the points.
     pub fn has_result(&self) -> bool {
         self.has_history() && RunDirectory::open(&self.directory).is_ok_and(|run| !run.messages()[0].exists())
     }
@@ -77,7 +78,7 @@ impl Attempt {
                 .filter(|(_, seen)| matches!(seen, Observation::Exit { node: it, .. } if it == node));
             let crashes = logs_of_crashes(&files, recorded.count());
             // A node need not have written each file.
-            let what = first_reported_failure(&system, node, crashes, |name| {
+            let what = first_reported_violation(&system, node, crashes, |name| {
                 fs::read(files.join(name)).unwrap_or_default()
             })?;
             Some(format!("{node} says: {what}"))
@@ -89,7 +90,8 @@ impl Attempt {
         Some(RunResult { reason, ..self.check(options).ok().filter(|it| it.is(Validity::Unknown))? })
     }
 
-    /// Returns the result of what the run has recorded. Its own `test.toml` could name any program as the model, so `options` count.
+    /// Checks the history that the run recorded. Uses `options` rather than the run's untrusted `test.toml`,
+    /// which could name any program as the model.
     pub fn check(&self, options: &TestOptions) -> Result<RunResult> {
         let (config, system) = configure(options, Seed(self.seed))?;
         let run = RunDirectory::open(&self.directory)?;
@@ -124,14 +126,15 @@ impl Attempt {
                 fetched?;
             }
         }
-        if self.is_void {
+        if self.never_began {
             fs::remove_dir_all(&self.directory).with_context(|| self.directory.display().to_string())?;
         }
         Ok(())
     }
 }
 
-/// Returns the parts of a node's log that belong to crashes among its first exits. The history has those, so they are judged already.
+/// Returns the byte ranges of a node's log that belong to crashes among its first `recorded_exits` exits.
+/// Those are in the history, so they have been checked already.
 fn logs_of_crashes(files: &Path, recorded_exits: usize) -> Vec<Range<u64>> {
     let exits = LocalHost::of_this_machine("this machine", Ipv4Addr::LOCALHOST.into(), files)
         .and_then(|host| lifecycle::exits(&host, files));

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use labrys_harness::error::Error;
 use labrys_harness::interrupt;
 use labrys_harness::under_test::System;
-use labrys_harness::under_test::trial::Finding;
+use labrys_harness::under_test::trial::StepStatus;
 use labrys_sanitize::secrets;
 use labrys_testbed::namespaces::{self, Entered, TestNamespaces};
 use serde::de::DeserializeOwned;
@@ -21,21 +21,21 @@ use serde::{Deserialize, Serialize};
 /// The time between two reports of progress: often enough for a counter on a terminal to look alive.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What a run tells its user before its result.
+/// A message from a run in progress to the user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// What it is doing now. This replaces the previous such message.
+    /// The current activity. Replaces the previous progress message.
     Progress(String),
     /// The run with this seed has created its directory.
     Began(u64, PathBuf),
     /// Something that has happened.
     Note(String),
-    /// News of a failure, which even a series prints at once.
+    /// A violation. It is printed at once, even during a series.
     Failure(String),
-    /// A problem after which it goes on.
+    /// An error that does not stop the run.
     Warning(String),
     /// The name and the result of a step of `labrys system check`.
-    Step(String, Finding),
+    Step(String, StepStatus),
 }
 
 /// Receives the messages of a run.

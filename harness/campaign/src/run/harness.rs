@@ -19,11 +19,11 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use super::child::{Message, tell, with_progress};
-use super::referee::Referee;
+use super::online_checker::OnlineChecker;
 use super::{RunRequest, visibility};
 
-/// Like [`perform`], while the programs under test find none of our output among the user's files.
-pub(super) fn perform_out_of_sight(
+/// Like [`perform`], but hides Labrys's output directories from the programs under test.
+pub(super) fn perform_with_output_hidden(
     request: &RunRequest,
     config: &TestConfig,
     system: &System,
@@ -63,7 +63,7 @@ pub(super) fn perform_out_of_sight(
     }
 }
 
-/// Performs a run. A process can do that once.
+/// Performs a run. Must be called at most once per process.
 pub(super) fn perform(
     request: &RunRequest,
     config: TestConfig,
@@ -84,10 +84,10 @@ pub(super) fn perform(
     }
     let runtime = builder.enable_all().build()?;
     let (sender, progress) = watch::channel(Progress::default());
-    let referee = referee_of(request, &config, &directory);
+    let online_checker = online_checker_of(request, &config, &directory);
     // From the main thread, every handoff to another task would be a system call, which makes the interpreter five times slower.
     let run = runtime.spawn(async move {
-        runner::run(&config, &system, namespaces.as_ref(), &directory, referee.as_ref(), sender).await
+        runner::run(&config, &system, namespaces.as_ref(), &directory, online_checker.as_ref(), sender).await
     });
     let mut warned = 0;
     let mut report = || {
@@ -107,24 +107,27 @@ pub(super) fn perform(
     ran?.inspect_err(|error| tracing::error!("{error:#}"))
 }
 
-fn referee_of(
+fn online_checker_of(
     request: &RunRequest,
     config: &TestConfig,
     directory: &RunDirectory,
-) -> Option<runner::Referee> {
-    // A simulated run always asks, so that `--fail-fast` changes nothing before the stop.
+) -> Option<runner::StopCheck> {
+    // A simulated run makes these requests even without `--fail-fast`, so that the flag does not change the
+    // schedule.
     if config.capabilities().has_virtual_time {
-        return Some(Arc::new(|_| control::request(&Request::AskReferee).is_ok_and(|answer| answer != 0)));
+        return Some(Arc::new(|_| {
+            control::request(&Request::AskOnlineChecker).is_ok_and(|answer| answer != 0)
+        }));
     }
     if !config.fail_fast {
         return None;
     }
-    let referee = Referee::new(request, config, directory);
-    Some(Arc::new(move |is_cancelled| referee.should_stop(is_cancelled)))
+    let online_checker = OnlineChecker::new(request, config, directory);
+    Some(Arc::new(move |is_cancelled| online_checker.should_stop(is_cancelled)))
 }
 
-/// Tells the user what a run has noted besides its verdict.
-pub(super) fn tell_remarks(outcome: &RunOutcome) {
+/// Sends the user the run's notes and warnings.
+pub(super) fn tell_notes_and_warnings(outcome: &RunOutcome) {
     if let Some(why) = &outcome.stopped_early {
         tell(Message::Note(format!("labrys: {why}")));
     }

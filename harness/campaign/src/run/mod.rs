@@ -5,7 +5,7 @@
 
 pub(crate) mod child;
 mod harness;
-mod referee;
+mod online_checker;
 mod request;
 pub(crate) mod simulated;
 mod visibility;
@@ -77,13 +77,13 @@ fn perform(
     } else {
         let ran = match &namespaces {
             Some(namespaces) => {
-                harness::perform_out_of_sight(request, config, system, namespaces, &directory)
+                harness::perform_with_output_hidden(request, config, system, namespaces, &directory)
             }
             None => harness::perform(request, config.clone(), system.clone(), None, directory.clone()),
         };
         ran.map(|ran| {
             if let Ran::Checked(outcome) = ran {
-                harness::tell_remarks(&outcome);
+                harness::tell_notes_and_warnings(&outcome);
                 violation = Some(RunResult::of_verdict(config, &outcome.verdict))
                     .filter(|it| it.is(Validity::Invalid));
             }

@@ -1,4 +1,4 @@
-//! [`RunRequest`]: all that a run is told.
+//! [`RunRequest`]: the complete input of a run.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,13 +8,14 @@ use clap::{Args as _, FromArgMatches as _};
 use labrys_checker::failure::FailureId;
 use labrys_harness::config::{ConfigError, RecordedFailure, Sweep, TestConfig, TestOptions, invalid};
 use labrys_harness::under_test::System;
-use labrys_reports::Problem;
+use labrys_reports::ViolationSummary;
 use labrys_seed::Seed;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Recording;
 
-/// All that a run is told. A child process or a queue worker gets it as JSON, with placeholders for its secrets.
+/// The complete input of a run. A child process or a queue worker receives it as JSON, with placeholders for
+/// its secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunRequest {
     /// The options. With `swarm`, their seed chooses the unset ones. With `failure`, a run that passes is valid only if that is fixed.
@@ -24,38 +25,39 @@ pub struct RunRequest {
     pub purpose: Purpose,
     /// An earlier simulated run, whose paths and variables this one gets if it is simulated too.
     pub recording: Option<Arc<Recording>>,
-    /// The problems that runs with lower seeds have shown. A simulated run is repeated, for its story, only if it has another one.
-    pub seen: Vec<Problem>,
+    /// The violations that runs with lower seeds have shown. A simulated run is repeated, for its story, only if it has another one.
+    pub seen: Vec<ViolationSummary>,
     /// The files that the command writes outside `--out`, such as that of `--junit`. Simulated commands do not see them.
     pub results: Vec<PathBuf>,
-    /// The failures and the checkers that a gate excuses in this campaign.
+    /// The violations and checkers for which the gate has waivers in this campaign.
     pub known: BTreeSet<String>,
     /// What stops the run, if it has `fail-fast`.
     pub until: Until,
     /// Whether real nodes get the sandbox of the simulator.
     pub is_sandboxed: bool,
-    /// Whether it belongs to a series. A lone command that passes in the simulator then leaves no files.
+    /// Whether the run is part of a series. If so, a valid simulated run of a standalone command leaves no
+    /// files.
     pub is_one_of_many: bool,
-    /// Whether the user has already been told of its failure.
+    /// Whether the user has already been told of its violation.
     pub is_repetition: bool,
 }
 
-/// What stops a run.
+/// The condition that stops a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Until {
     /// Any violation that is not known.
     #[default]
     NewViolation,
-    /// This one, which has stopped an earlier run.
+    /// The given violation, which stopped an earlier run.
     Violation(FailureId),
-    /// One that is like the failure of a campaign file.
+    /// A violation like the one that a campaign file records.
     Recurrence(RecordedFailure),
     /// Only its time limit.
     TimeLimit,
 }
 
 impl Until {
-    /// Returns what makes a run stop where an earlier one did.
+    /// Returns the condition that stops a run where an earlier one stopped.
     pub(crate) fn as_before(stopped_by: Option<FailureId>) -> Until {
         stopped_by.map_or(Until::TimeLimit, Until::Violation)
     }
@@ -69,7 +71,7 @@ pub enum Purpose {
     Test,
     /// To repeat the simulated run that a campaign file describes, perhaps with a changed system.
     Replay(Box<Original>),
-    /// To learn about another run. It gets no report.
+    /// To analyse another run, e.g. to shrink it. No report is written.
     Experiment(Experiment),
     /// To find out whether the system replays at all. The run is repeated, and any difference is an error.
     Determinism,
@@ -85,29 +87,29 @@ pub struct Original {
     pub directory: Option<PathBuf>,
     /// Whether the command line changes at most the system. A weaker test would pass without a fix.
     pub is_same_test: bool,
-    /// Whether the system is not here, and was taken from where the run was made.
+    /// Whether the system was not found here, and was taken from the original run's working directory.
     pub is_elsewhere: bool,
 }
 
-/// What a supervised run does besides being a run. Such a run is repeated only for a story.
+/// Settings of a simulated run that analyses another one. Such a run is repeated only if `story` is set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Experiment {
     /// The archive in which an earlier run has kept its programs. They run in place of the present ones.
     pub programs: Option<PathBuf>,
-    /// Where it leaves the execution of its seed.
+    /// The point at which the run diverges from the original.
     pub continuation: Option<Continuation>,
-    /// The failure whose story it tells.
+    /// The violation whose story to record.
     pub story: Option<FailureId>,
 }
 
-/// How a run goes on.
+/// A replay up to a given time, which then continues with another seed or fewer faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Continuation {
-    /// From when, on the clock of the history.
+    /// The time of divergence, on the history's clock.
     pub at_ns: u64,
-    /// Distinguishes the seeds of continuations. `None` keeps the seed of the run.
+    /// The index from which the new seed is derived. `None` keeps the run's seed.
     pub number: Option<u64>,
-    /// The IDs of the faults that go on. All others end, or never begin.
+    /// The IDs of the faults to keep. All others are undone at `at_ns`, or never injected.
     pub kept: Vec<u64>,
 }
 
@@ -117,7 +119,8 @@ impl RunRequest {
         RunRequest { options, ..RunRequest::default() }
     }
 
-    /// Returns the request for a run whose cost is measured, from flags of `labrys test`. It is not repeated if it fails, and has no report.
+    /// Builds the request for a benchmark run from flags of `labrys test`. The run is never repeated, and has
+    /// no report.
     pub fn for_measuring<'a>(
         flags: impl IntoIterator<Item = &'a str>,
         out: &Path,
@@ -142,7 +145,7 @@ impl RunRequest {
         self
     }
 
-    /// Returns whether it stands for a whole sweep.
+    /// Returns whether this requests a whole sweep rather than one run.
     pub fn is_sweep(&self) -> bool {
         self.options.failure.is_none()
             && configure(&self.options, Seed(0)).is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
@@ -165,7 +168,7 @@ impl RunRequest {
         configure(&self.options, seed)
     }
 
-    /// Returns the files of results of this command, and of the one that has made the recording.
+    /// Returns the result files, such as JUnit XML, of this command and of the recorded one.
     pub(super) fn all_results(&self) -> BTreeSet<PathBuf> {
         self.results.iter().chain(self.recording.iter().flat_map(|it| &it.results)).cloned().collect()
     }
@@ -175,8 +178,8 @@ impl RunRequest {
             || failure.consistency_checker().is_some_and(|it| self.known.contains(it))
     }
 
-    pub(crate) fn is_new(&self, problem: &Problem) -> bool {
-        self.seen.iter().all(|seen| seen.identity() != problem.identity())
+    pub(crate) fn is_new(&self, violation: &ViolationSummary) -> bool {
+        self.seen.iter().all(|seen| seen.identity() != violation.identity())
     }
 
     pub(super) fn experiment(&self) -> Option<&Experiment> {

@@ -17,7 +17,8 @@ use super::Root;
 use super::response::{self, HttpError};
 use crate::runs;
 
-/// Time limit for checking the history of an unfinished run.
+/// Time limit for checking the history of an unfinished run. It is short, because each refresh of the live
+/// page waits for the check.
 const CHECK_TIME_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) fn index(root: &Root) -> Response {

@@ -1,14 +1,18 @@
-//! Finds the [`Cause`] of a failure under the supervisor, by *continuations*: runs that replay the failing one up to some time, and go on with
-//! another seed.
+//! Finds the [`Cause`] of a violation in the simulator, using *continuations*: runs that replay the invalid
+//! one up to some time, and continue with another seed.
 //!
-//! - The **moment** is found by bisection: the earliest time from which continuations fail although all faults end then. If fewer than half
-//!   of them do at first, it is the time from which they all fail. Both searches rest on what one run can prove: that a failure is possible,
-//!   or that it can be avoided. A search for the time at which most fail would end anywhere on a rate that stays at 70 %.
-//! - A fault is **needed** if continuations from just before it fail with it, and none does without it. Both kinds do without the later
-//!   faults that make no difference, because one of those could cause the same failure in its place. One continuation with the run's own
-//!   seed clears most faults, so each fault gets that first.
+//! - The **moment** is found by bisection. It is the earliest time at which stopping all faults no longer
+//!   reliably prevents the violation. If fewer than half of the continuations from there show it, the moment
+//!   is instead the time from which all do. Both searches rely on what a single run can prove: that the
+//!   violation is possible, or that it is avoidable. Searching for a majority would end at an arbitrary time
+//!   if the rate stayed at, say, 70 %.
+//! - A fault is **needed** if continuations from just before it show the violation with it, and never without
+//!   it. Later faults that make no difference are removed on both sides, because one of them could cause the
+//!   same violation instead. A single continuation with the original seed rules out most faults, so that is
+//!   tried first.
 //!
-//! A continuation shares the whole past of the failing run, so this also works for a failure that no other seed shows.
+//! A continuation shares the whole past of the invalid run, so this works even for a violation that no other
+//! seed shows.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +21,20 @@ use labrys_reports::cause::{Cause, Rate, Suspect};
 use crate::run::Continuation;
 
 const MILLISECOND_NS: u64 = 1_000_000;
-/// The bisection ends at this width. A run notices no sooner that its faults must end.
+/// The bisection stops at this width, because a run takes this long to notice that its faults must end.
 const RESOLUTION_NS: u64 = 10 * MILLISECOND_NS;
-/// Up to so many faults are left out one by one.
+/// Up to this many faults are removed one at a time. With more, most are likely to be irrelevant, so removing
+/// half at once saves runs.
 const FEW_FAULTS: usize = 8;
-/// Number of continuations behind each finding.
+/// Number of continuations per estimate. A fault counts as needed after five invalid ones (see
+/// `Suspect::is_needed`), so this leaves one to spare.
 const SEEDS: u64 = 6;
 
 /// Performs continuations. Returns whether each fails in the same way, or `None` if it could not be performed, e.g. for lack of time.
 pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;
 
-/// Leaves out each of the `faults`, whose IDs are `ids`, in one continuation. Of many, it first leaves out half at once. Calls `tell` with
-/// each result.
+/// Tests whether the violation survives the removal of each fault, using the original seed. `ids` are the IDs
+/// of `faults`. If there are many, tries removing half at once. Calls `tell` with each result.
 pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
     let first_count = |untested: usize| if ids.len() > FEW_FAULTS { untested.div_ceil(2) } else { 1 };
     // The latest first: if time runs out, the untested ones are the least suspect.
@@ -49,7 +55,7 @@ pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, 
     }
 }
 
-/// Tries other seeds for the faults that [`screen`] has not cleared. Calls `tell` with each new result.
+/// Tries other seeds for the faults that [`screen`] has not ruled out. Calls `tell` with each new result.
 pub(super) fn confirm(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
     for position in (0..faults.len()).rev() {
         let (without, fault) = (others(faults, ids, position), &mut faults[position]);
@@ -99,7 +105,7 @@ fn extend(rate: &mut Rate, runs: u64, (at_ns, kept): (u64, &[u64]), perform: Per
 fn examine(fault: &mut Suspect, with: &[u64], without: &[u64], perform: Perform<'_>) {
     let at_ns = just_before(fault);
     extend(&mut fault.without, 2, (at_ns, without), perform);
-    // A failure that does come back, but seldom, gets more runs.
+    // A violation that does come back, but seldom, gets more runs.
     for runs in [SEEDS, 3 * SEEDS] {
         if fault.is_needed().is_some() || (fault.with.runs > 0 && fault.with.failed == 0) {
             return;
@@ -111,13 +117,15 @@ fn examine(fault: &mut Suspect, with: &[u64], without: &[u64], perform: Perform<
     }
 }
 
-/// Adds points to the curve of `cause`, until two that are close together enclose its moment, or time runs out.
+/// Adds points to the curve of `cause` until two close ones enclose its moment, or time runs out.
 ///
-/// One run settles on which side of the moment a time lies, or else that side is only *presumed*. Two runs are enough to presume it while
-/// chance has shown nowhere. The two times that enclose the moment get more, and if that changes a side, the bisection goes on from there.
+/// One run can prove that a time lies on one side of the moment, but the other side can only be *presumed*.
+/// Two runs suffice for that as long as no point has had mixed outcomes. The two enclosing points get more
+/// runs, and if either changes sides, the bisection continues from there.
 fn bisect(cause: &mut Cause, perform: Perform<'_>) {
     loop {
-        // The failing run itself says that it is certain at the end, and a run without faults usually passes.
+        // The ends need no measurement: the original run shows the violation, and a run without faults is
+        // usually valid.
         let (before, after) = cause.curve.split_at(cause.points_before_the_moment());
         let from_ns = before.last().map_or(0, |point| point.0);
         let to_ns = after.first().map_or(cause.shown_ns, |point| point.0);
@@ -139,7 +147,8 @@ fn bisect(cause: &mut Cause, perform: Perform<'_>) {
     }
 }
 
-/// Gives the point of `curve` at this time as many continuations as `runs`. Returns whether any was added.
+/// Runs continuations from `at_ns` until that point of `curve` has `runs` of them. Returns whether any was
+/// added.
 fn measure(curve: &mut Vec<(u64, Rate)>, at_ns: u64, runs: u64, perform: Perform<'_>) -> bool {
     let mut rates: BTreeMap<u64, Rate> = curve.iter().copied().collect();
     let rate = rates.entry(at_ns).or_default();

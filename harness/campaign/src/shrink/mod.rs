@@ -1,13 +1,14 @@
 //! Shrinking: finds a small run that fails in the same way as a given one.
 //!
-//! First the faults' targets are replaced by the nodes that they actually hit, except that real runs keep targets such as `leader`.
-//! Then reductions are applied until none helps or the run limit is reached: an earlier end and start; fewer faults, by delta debugging
-//! ([`labrys_checker::delta`]; Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets;
-//! shorter faults; default settings; and fewer nodes, clients, keys and operations. Each reduction yields a *candidate*, a smaller
-//! configuration, which is kept only if it still has the same failure.
+//! First the faults' targets are replaced by the nodes that they actually hit, except that real runs keep
+//! targets such as `leader`. Then reductions are applied until none helps or the run limit is reached: an
+//! earlier end and start; fewer faults, by delta debugging ([`labrys_checker::delta`]; Zeller and
+//! Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets; shorter faults;
+//! default settings; and fewer nodes, clients, keys and operations. Each reduction yields a *candidate*, a
+//! smaller configuration, which is kept only if it still has the same violation.
 //!
-//! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The [`Search`] reaches
-//! the testbed only through the trait [`Trials`], which [`Shrinker`] implements.
+//! A candidate that still has the bug may pass a run by chance, so each candidate is run several times. The
+//! [`Search`] reaches the testbed only through the trait [`Trials`], which [`Shrinker`] implements.
 
 mod cause;
 mod fault_lists;
@@ -118,7 +119,7 @@ impl Shrunk {
         RecordedFailure { failed, runs, ..RecordedFailure::of(&self.failure.id) }.added_to(&campaign)
     }
 
-    /// Describes the failure, and how much smaller its run has become.
+    /// Describes the violation, and how much smaller its run has become.
     pub fn comment(&self) -> String {
         format!("{}\nShrunk from {} to {}.", self.failure, self.before.describe(), self.after.describe())
     }
@@ -156,7 +157,7 @@ pub struct Failed {
     pub failure: Failure,
     /// Its size.
     pub size: Size,
-    /// Time into the run, in milliseconds, after which nothing is needed to reproduce the failure.
+    /// Time into the run, in milliseconds, after which nothing is needed to reproduce the violation.
     pub last_ms: u64,
 }
 
@@ -184,12 +185,13 @@ pub trait Trials {
     }
 }
 
-/// Whether a candidate failed in the same way as the original run, and so became the new best: the smallest failing run so far.
+/// Whether a candidate failed in the same way as the original run, and so became the new best: the smallest
+/// invalid run so far.
 pub type Tried = Result<bool, OutOfRuns>;
 
 /// The search for a smaller run.
 pub struct Search<'a> {
-    /// The smallest failing run so far.
+    /// The smallest invalid run so far.
     pub best: TestConfig,
     /// How that run has failed.
     pub failed: Failed,

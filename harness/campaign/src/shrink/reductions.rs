@@ -9,9 +9,10 @@ use labrys_nemesis::{Fault, PartitionShape, PointAction, PowerLoss, Target, Time
 
 use super::{OutOfRuns, Search, Tried, with_faults};
 
-/// Maximum number of passes over all reductions. One reduction can enable another.
+/// Maximum number of passes over all reductions. One reduction can enable another, but each pass costs runs.
 const MAX_ROUNDS: usize = 4;
-/// End times and fault durations are rounded to multiples of this.
+/// End times and fault durations are rounded to multiples of this. Finer steps would mean more candidates for
+/// little gain.
 const GRANULARITY_MS: u64 = 10;
 /// Clients need about this long to warm up before the first fault.
 const LEAD_MS: u64 = 1_000;
@@ -43,8 +44,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Replaces the power cuts by the mildest form with which the run still fails. Returns a sentence on what the failure assumes, if the
-    /// run has power cuts.
+    /// Replaces the power cuts by the mildest form that still causes the violation. If the run has power
+    /// cuts, returns a sentence that says which disk behaviour the violation depends on.
     pub(super) fn soften(&mut self) -> Result<Option<String>, OutOfRuns> {
         let best = self.best.clone();
         let with = |change: fn(Fault) -> Fault| {
@@ -56,16 +57,17 @@ impl<'a> Search<'a> {
         } else if self.accept(killed)? {
             "It also fails with a kill in place of the power cut, so it needs no loss of unsynced data."
         } else if clean.faults == best.faults {
-            "It assumes that unsynced data is lost: it did not come back with a kill in place of the power cut."
+            "It assumes that unsynced data is lost: it did not reproduce with a kill in place of the power cut."
         } else if self.accept(clean)? {
-            "It also fails with a clean loss of all unsynced data, so it needs no torn write. It did not come back with a kill."
+            "It also fails with a clean loss of all unsynced data, so it needs no torn write. It did not reproduce with a kill."
         } else {
-            "It assumes that a part of the unsynced data survives: it came back neither with a clean loss nor with a kill."
+            "It assumes that a part of the unsynced data survives: it reproduced neither with a clean loss nor with a kill."
         };
         Ok(Some(sentence.to_owned()))
     }
 
-    /// Makes the first candidate that reproduces the failure the new best. Skips candidates that equal the current best.
+    /// Makes the first candidate that reproduces the violation the new best. Skips candidates that equal the
+    /// current best.
     fn first_of(&mut self, candidates: impl IntoIterator<Item = TestConfig>) -> Tried {
         for candidate in candidates {
             if candidate != self.best && self.accept(candidate)? {
@@ -81,7 +83,8 @@ impl<'a> Search<'a> {
         let ends = if self.trials.are_instant() {
             vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms]
         } else {
-            // Other runs are too slow to try many end times. A violation may show only in the final reads, long after the last fault.
+            // Try many end times only if runs are cheap. A violation may show only in the final reads, long
+            // after the last fault.
             let ends_ms =
                 self.best.faults.0.iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
             let last_ms = ends_ms.max().unwrap_or(0).saturating_add(LEAD_MS);

@@ -1,9 +1,10 @@
-//! Shrinking on real nodes or under the supervisor, where a run takes seconds.
+//! Shrinking on real nodes or in the simulator, where a run takes seconds.
 //!
-//! Under the supervisor, each attempt has another seed, and a candidate keeps the seed with which it has failed. On real nodes,
-//! a candidate must fail twice, so that the search does not drift towards runs that hardly ever fail. If the repetitions of the original
-//! run produced only one failure, a candidate also needs only one. Every outcome is appended to a journal. The search depends only on these
-//! outcomes, so an interrupted search is resumed by replaying the journal.
+//! In the simulator, each attempt has another seed, and a candidate keeps the seed with which it has failed.
+//! On real nodes, a candidate must fail twice, so that the search does not drift towards runs that hardly
+//! ever fail. If the repetitions of the original run produced only one violation, a candidate also needs only
+//! one. Every outcome is appended to a journal. The search depends only on these outcomes, so an interrupted
+//! search is resumed by replaying the journal.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -33,18 +34,24 @@ use crate::result::{completed_ns, violations};
 use crate::run::{Continuation, Experiment, Purpose, RunRequest, Until};
 use crate::{Runner, in_parallel, job_count, runs};
 
+/// How often a candidate must show the violation on real nodes. Once could be luck, and each further time
+/// costs more runs.
 const REQUIRED_FAILURES: usize = 2;
 /// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
 const SLACK_MS: u64 = 1_500;
 /// The share of the remaining time that the search may use. The rest is for measuring how often the shrunk run fails.
 const SEARCH_SHARE: f64 = 0.75;
-/// The share of the remaining time for each of the steps before it: confirming the faults, milder faults, and the moment.
+/// The share of the remaining time for each phase before the search: confirming the faults, making them
+/// milder, and finding the moment. It is below half, so that each phase leaves most of the time to the later
+/// ones.
 const STEP_SHARE: f64 = 0.4;
-/// The most attempts at one candidate that run at once.
-const MOST_JOBS: u64 = 6;
-/// Number of seeds with which the simulator tries to reproduce a failure on real nodes.
+/// Maximum number of parallel attempts at one candidate. They are speculative: once one reproduces the
+/// violation, the rest are wasted.
+const MAX_JOBS: u64 = 6;
+/// Number of seeds with which the simulator tries to reproduce a violation from real nodes. Each miss takes
+/// time from shrinking on real nodes.
 const SIMULATED_ATTEMPTS: u64 = 4;
-/// The most operations per second that these attempts send. Each one costs CPU time there.
+/// Maximum operations per second in those attempts. Each simulated operation costs CPU time.
 const SIMULATED_RATE: f64 = 100.0;
 
 /// A line of the journal.
@@ -56,7 +63,7 @@ struct Entry {
     failures: Vec<Failed>,
 }
 
-/// A run that has failed again.
+/// A run that reproduced the violation.
 pub struct Reproduced {
     /// Its options.
     pub config: TestConfig,
@@ -69,7 +76,7 @@ pub struct Reproduced {
     rate: Rate,
 }
 
-/// The cause of a failure, and the simulated run to which it refers.
+/// The cause of a violation, and the simulated run to which it refers.
 #[allow(missing_docs, reason = "the field names are self-explanatory")]
 pub struct Explained {
     pub cause: Cause,
@@ -86,15 +93,15 @@ pub struct Shrinker<'a> {
     recorded: BTreeMap<String, VecDeque<Vec<Failed>>>,
     /// Holds the directory of the current run.
     out: TempDir,
-    /// What the user has called the failure to preserve.
+    /// The checker or anomaly that the user asked to preserve.
     violates: Option<String>,
-    /// The failure to preserve, once a run has shown it.
+    /// The violation to preserve, once a run has shown it.
     preserved: Option<FailureId>,
-    /// Whether a later run has had that failure, or one that differs only in its anomaly.
+    /// Whether a later run has had that violation, or one that differs only in its anomaly.
     has_seen_alike: bool,
     started: Instant,
     budget: Duration,
-    /// The time after `started` from which the present step begins no more runs.
+    /// The deadline of the current phase, relative to `started`. No run starts after it.
     step_ends: Duration,
     last_error: Option<String>,
 }
@@ -140,9 +147,10 @@ impl<'a> Shrinker<'a> {
         })
     }
 
-    /// Makes `config` fail again. `directory`, if given, holds a failed run of `config`, whose story is logged at once, and whose faults
-    /// are the starting point. Returns `None` if the failure cannot be reproduced in `repeats` runs. With `prefers_simulator`, a failure on
-    /// real nodes is first tried under the supervisor.
+    /// Makes `config` fail again. `directory`, if given, holds an invalid run of `config`, whose story is
+    /// logged at once, and whose faults are the starting point. Returns `None` if the violation cannot be
+    /// reproduced in `repeats` runs. With `prefers_simulator`, a violation on real nodes is first tried in
+    /// the simulator.
     ///
     /// # Errors
     /// Returns an error if the run in `directory` is unreadable or did not fail, or if `config` cannot run.
@@ -165,7 +173,7 @@ impl<'a> Shrinker<'a> {
             let Some(failed) = self.choose(failures) else {
                 bail!(invalid(
                     "--property",
-                    format!("the run has no such failure. Use {}", names.join(" or "))
+                    format!("the run has no such violation. Use {}", names.join(" or "))
                 ));
             };
             (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
@@ -190,7 +198,8 @@ impl<'a> Shrinker<'a> {
         let repeats = if seen.is_empty() { repeats } else { 0 };
         let mut attempts: Vec<_> = (0..repeats).map(|attempt| (best.clone(), attempt)).collect();
         if config.capabilities().replays {
-            // The cause should be that of the story.
+            // If a story was shown, try the original run first, so that the cause refers to the same
+            // execution.
             attempts.insert(if told.is_some() { 0 } else { attempts.len() }, (config.clone(), 0));
         }
         let mut runs = self.repeat(&attempts, &mut seen)?;
@@ -200,7 +209,9 @@ impl<'a> Shrinker<'a> {
             && self.has_seen_alike
         {
             let checker = &preserved.checker;
-            (self.runner.log)(&format!("{preserved} did not come back, so any anomaly of {checker} counts"));
+            (self.runner.log)(&format!(
+                "{preserved} did not reproduce, so any violation of {checker} counts"
+            ));
             self.violates = Some(checker.clone());
             runs = self.repeat(&attempts, &mut seen)?;
         }
@@ -247,7 +258,7 @@ impl<'a> Shrinker<'a> {
         let log = self.runner.log;
         let mut search = self.search(start, limits, report);
         let is_minimal = search.reduce().is_ok();
-        // Under the supervisor, that is a part of the cause.
+        // For a simulated run, `explain` does this.
         if !start.config.capabilities().replays
             && let Ok(Some(assumption)) = search.soften()
         {
@@ -290,7 +301,7 @@ impl<'a> Shrinker<'a> {
         interrupt::received().is_some() || self.started.elapsed() >= self.budget
     }
 
-    /// Tries a run on real nodes under the supervisor.
+    /// Tries to reproduce a violation from real nodes in the simulator.
     fn reproduce_in_simulator(&mut self, real: &TestConfig) -> Option<(TestConfig, Failed)> {
         let (rate, hosts) = (real.rate.min(SIMULATED_RATE), TestConfig::defaults().hosts);
         let simulated = TestConfig { testbed: TestbedKind::Sim, rate, hosts, ..real.clone() };
@@ -302,8 +313,11 @@ impl<'a> Shrinker<'a> {
                 Ok(Trial::Rejected) | Err(OutOfRuns) => break,
             }
         }
-        let why = self.last_error.take().unwrap_or_else(|| "the failure does not show there".to_owned());
-        (self.runner.log)(&format!("going on with real nodes: {why}"));
+        let why = self
+            .last_error
+            .take()
+            .unwrap_or_else(|| "the violation does not reproduce in the simulator".to_owned());
+        (self.runner.log)(&format!("continuing on real nodes: {why}"));
         None
     }
 
@@ -318,12 +332,12 @@ impl<'a> Shrinker<'a> {
         true
     }
 
-    /// Finds the cause of the failure of a supervised run, and logs each answer when it is known, the cheapest first. Unless `start` is the
-    /// `original` run, it is left in the directory `kept`. The cause is added to the reports of both. Afterwards `start` has fewer and
-    /// milder faults, if it still fails with those.
+    /// Finds the cause of a simulated run's violation, and logs each result as soon as it is known, the
+    /// cheapest first. Unless `start` is the `original` run, it is saved in `kept`. The cause is added to the
+    /// reports of both. Afterwards `start` has fewer and milder faults, if those still cause the violation.
     ///
     /// # Errors
-    /// Fails if the run does not fail again, or files cannot be written.
+    /// Fails if the violation does not recur, or files cannot be written.
     pub fn explain(
         &mut self,
         start: &mut Reproduced,
@@ -343,7 +357,7 @@ impl<'a> Shrinker<'a> {
         };
         let (mut cause, ids) = suspects(&failure.id, &run)?;
         log(if ids.is_empty() {
-            "Faults\n  None came before the failure."
+            "Faults\n  No fault came before the violation."
         } else {
             "Faults, the latest first"
         });
@@ -383,7 +397,8 @@ impl<'a> Shrinker<'a> {
         Ok(Explained { cause, run })
     }
 
-    /// Replaces `start` by the first of the `candidates` that fails too, and softens its faults. Returns what the failure assumes.
+    /// Replaces `start` by the first of `candidates` that reproduces the violation, and makes its power cuts
+    /// milder. Returns the disk behaviour that the violation depends on.
     fn simplify(&mut self, start: &mut Reproduced, candidates: [TestConfig; 2]) -> Option<String> {
         let report = &mut |_: &Size, _| ();
         let mut search = self.search(start, Limits::default(), report);
@@ -421,8 +436,9 @@ impl<'a> Shrinker<'a> {
         })
     }
 
-    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. Outcomes from the
-    /// journal are not reused: the search accepted `config` because those runs failed, so they would bias the failure rate upwards.
+    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of violations
+    /// and of runs. Outcomes from the journal are not reused: the search accepted `config` because those runs
+    /// failed, so they would bias the violation rate upwards.
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> Rate {
         let (mut failed, mut runs) = (0, 0);
         while runs < repeats && !self.is_stopped() {
@@ -435,8 +451,9 @@ impl<'a> Shrinker<'a> {
         Rate { failed, runs }
     }
 
-    /// Returns the failure that is being preserved, if it is among these. The first failure that has the user's name is preserved from then
-    /// on. If the user has named only its checker, the anomaly may change, but one crash never stands for another.
+    /// Returns the violation to preserve, if it is among `failures`. The first one that matches `violates` is
+    /// preserved from then on. If the user named only a checker, the anomaly may change, but different
+    /// crashes never match.
     fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
         if let Some(preserved) = &self.preserved {
             self.has_seen_alike |= failures.iter().any(|failed| failed.failure.id.is_alike(preserved));
@@ -470,7 +487,7 @@ impl<'a> Shrinker<'a> {
         result.directory()
     }
 
-    /// Performs a run, reads its verdict and its failures, and removes its directory.
+    /// Performs a run, reads its verdict and its violations, and removes its directory.
     fn outcome(
         &self,
         config: &TestConfig,
@@ -488,15 +505,15 @@ impl<'a> Shrinker<'a> {
         let verdict =
             result.as_ref().map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
         let (faults, length_s) = (config.faults.0.len(), config.time_limit.as_secs_f64());
-        // Simulated runs are many, and would push the answers off the screen.
+        // Do not log simulated runs: there are so many that they would push the results off the screen.
         if !config.capabilities().replays && !self.is_stopped() {
             (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
         }
         result.map(|(_, failures)| failures)
     }
 
-    /// Returns the next outcome of an attempt from the journal. If none is left, performs it and appends its outcome to the journal. Under
-    /// the supervisor, idle cores meanwhile perform the following attempts.
+    /// Returns the next outcome of an attempt from the journal. If none is left, performs it and appends its
+    /// outcome to the journal. In the simulator, idle cores meanwhile perform the following attempts.
     fn replay_or_execute(
         &mut self,
         candidate: &TestConfig,
@@ -506,9 +523,10 @@ impl<'a> Shrinker<'a> {
         if let Some(failures) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
             return Ok(Ok(failures));
         }
-        // The first attempt keeps its seed, and so often fails that others would be wasted.
+        // The first attempt keeps its seed and usually reproduces the violation, so parallel attempts would
+        // be wasted.
         let jobs =
-            if candidate.capabilities().replays && attempt > 0 { job_count(None, MOST_JOBS) } else { 1 };
+            if candidate.capabilities().replays && attempt > 0 { job_count(None, MAX_JOBS) } else { 1 };
         if !self.may_start() {
             return Err(OutOfRuns);
         }
@@ -547,11 +565,11 @@ impl Trials for Shrinker<'_> {
     }
 }
 
-/// Returns when the failure shows in `run`, the faults before that, and their IDs.
+/// Returns when the violation shows in `run`, the faults before that, and their IDs.
 fn suspects(id: &FailureId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
     let (history, verdict, schedule) = (run.read_history()?, run.read_verdict()?, schedule(run)?);
     let failure = Failure::all(&verdict).into_iter().find(|it| it.id == *id);
-    let failure = failure.context("the run does not replay: it has not failed again")?;
+    let failure = failure.context("the run does not replay: the violation did not reproduce")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
     let shown_ns = detected_ns(&failure, &history, &verdict).unwrap_or(end_ns);
     let suspect = |applied: AppliedFault| {
@@ -589,7 +607,8 @@ fn detected_ns(failure: &Failure, history: &History, verdict: &Verdict) -> Optio
     alike.filter_map(|(_, evidence)| completed_ns(evidence, history)).min()
 }
 
-/// Returns what an attempt runs. On real nodes the same seed gives another execution.
+/// Returns the configuration for an attempt. Real nodes need no new seed, because every execution differs
+/// anyway.
 fn attempted(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
     reseeded(config, purpose, if config.capabilities().replays { attempt } else { 0 })
 }

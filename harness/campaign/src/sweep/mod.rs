@@ -1,9 +1,10 @@
-//! A *sweep* gives each execution of a command one fault, at one message. See Filibuster (Meiklejohn et al., SoCC 2021) and Rainmaker
-//! (Chen et al., NSDI 2023).
+//! A *sweep* gives each execution of a command one fault, at one message. See Filibuster (Meiklejohn et al.,
+//! SoCC 2021) and Rainmaker (Chen et al., NSDI 2023).
 //!
-//! A first run has no faults, and its messages give the [`points`]. Further runs try them in *batches*, which share one start of the system.
-//! A batch ends at its first failure. Its last points are then tried alone, so that the run which is reported has a single fault, and the
-//! rest go to another batch. Only the first run and those that are reported are kept.
+//! A first run has no faults, and its messages give the [`points`]. Further runs try them in *batches*, which
+//! share one start of the system. A batch ends at its first violation. Its last points are then tried alone,
+//! so that the run which is reported has a single fault, and the rest go to another batch. Only the first run
+//! and those that are reported are kept.
 
 mod points;
 
@@ -27,16 +28,19 @@ use labrys_nemesis::{SweepPoint, read_schedule};
 use labrys_seed::Seed;
 use labrys_testbed::process::lock;
 
-use crate::result::{SWEEP, Swept, completed_ns, verdict_awaiting, violations};
+use crate::result::{SWEEP, SweepProgress, completed_ns, verdict_awaiting, violations};
 use crate::run::{Experiment, Listener, Message, Perform, Purpose, RunRequest, unless_invalid};
 use crate::{RunResult, Shard, in_parallel, job_count, runs};
 
-/// A start of a service costs as much as three or four points. The first batches are small, because most bugs show there, and the other
-/// jobs finish theirs in vain.
+/// Number of points in the first batches. Starting a service costs as much as three or four points, which
+/// favours large batches. But most bugs show at the first points, and the other jobs' batches are then
+/// wasted.
 const FIRST_BATCH: usize = 8;
+/// Maximum number of points in a batch. At this size, the start is already a small part of the cost.
 const MAX_BATCH: usize = 24;
 
-/// Harm may show a few points after its fault. So many are tried alone, before the whole batch is reported.
+/// Number of points at the end of an invalid batch that are retried alone, before the whole batch is
+/// reported. A violation may show a few points after the fault that caused it.
 const MAX_SUSPECTS: usize = 3;
 
 /// Which part of a sweep is performed, and how.
@@ -48,12 +52,12 @@ pub struct SweepLimits {
     pub shard: Shard,
     /// No batch starts after this time, except for the first ones.
     pub deadline: Option<Instant>,
-    /// Returns whether the sweep goes on after a failure.
+    /// Returns whether the sweep goes on after a violation.
     pub goes_on_after: Arc<dyn Fn(&FailureId) -> bool + Send + Sync>,
 }
 
 impl Default for SweepLimits {
-    /// All points, up to the first failure.
+    /// All points, up to the first violation.
     fn default() -> SweepLimits {
         SweepLimits {
             jobs: None,
@@ -66,10 +70,10 @@ impl Default for SweepLimits {
 
 pub(crate) struct Sweeper<'a> {
     pub request: &'a RunRequest,
-    /// That of the first run.
+    /// The configuration of the first run.
     pub config: &'a TestConfig,
     pub limits: &'a SweepLimits,
-    /// Performs one run, and no further ones for it.
+    /// Performs a single run, without a sweep or the verification of a fix.
     pub perform: Perform<'a>,
     pub listener: Listener<'a>,
 }
@@ -84,9 +88,9 @@ struct State {
     reported: Vec<RunResult>,
     /// The checks that were unknown beside a violation.
     undecided: Vec<Failure>,
-    /// Those of the batches.
+    /// The verdicts of the batches.
     verdicts: Vec<Verdict>,
-    /// Whether the list has any point, of any shard.
+    /// Whether any shard has a point to try.
     has_points: bool,
     has_error: bool,
 }
@@ -96,19 +100,24 @@ impl State {
         self.reported.iter().flat_map(|run| &run.violates)
     }
 
-    fn swept(&self) -> Swept {
+    fn swept(&self) -> SweepProgress {
         let of_run = |run: &RunResult| {
             Vec::from_iter(
                 run.violates.iter().filter_map(|it| Some((it.id.clone(), run.run_directory.clone()?))),
             )
         };
         let runs = self.reported.iter().flat_map(of_run).collect();
-        Swept { tried: self.tried, missed: self.missed.len() as u64, left: self.pending.len() as u64, runs }
+        SweepProgress {
+            tried: self.tried,
+            missed: self.missed.len() as u64,
+            left: self.pending.len() as u64,
+            runs,
+        }
     }
 }
 
 impl Sweeper<'_> {
-    /// Returns the result of the worst run, with the failures of all.
+    /// Returns the result of the worst run, with the violations of all.
     pub fn sweep(&self) -> Result<RunResult> {
         let first = (self.perform)(self.request, self.listener);
         let Ok(directory) = first.directory() else { return Ok(first) };
@@ -121,7 +130,11 @@ impl Sweeper<'_> {
                 let unswept =
                     CheckVerdict::new(SWEEP, Validity::Unknown, "no point was tried".to_owned(), Vec::new());
                 state.undecided.push(Failure::from(&unswept));
-                return Ok(RunResult { undecided: state.undecided, sweep: Some(Swept::default()), ..first });
+                return Ok(RunResult {
+                    undecided: state.undecided,
+                    sweep: Some(SweepProgress::default()),
+                    ..first
+                });
             }
         }
         let swept = self.try_all(&directory, &mut state);
@@ -157,7 +170,7 @@ impl Sweeper<'_> {
         Ok(RunResult { sweep: Some(state.swept()), ..result })
     }
 
-    /// Returns whether a run has a failure that ends the sweep.
+    /// Returns whether a run has a violation that ends the sweep.
     fn is_final(&self, run: &RunResult) -> bool {
         run.violates.iter().any(|failure| !(self.limits.goes_on_after)(&failure.id))
     }
@@ -173,7 +186,8 @@ impl Sweeper<'_> {
         let [earlier, later] = first.messages().map(read_messages);
         let all = points::points(&earlier?, &later?);
         state.has_points = !all.is_empty();
-        // By name, since the lists of two machines may differ in a point.
+        // Assign points to shards by name rather than by position, because two machines' lists may differ
+        // slightly.
         let Shard { number, count } = self.limits.shard;
         state.pending.extend(
             all.iter().filter(|point| Seed(0).fork(&point.to_string()).0 % count == number - 1).cloned(),
@@ -184,7 +198,8 @@ impl Sweeper<'_> {
         )?;
         let out = tempfile::tempdir_in(first.internal())?;
         self.try_pending(FIRST_BATCH..=MAX_BATCH, out.path(), state)?;
-        // Earlier points can keep a message from coming, e.g. by filling a cache. Alone, a point meets the system as it was when it was listed.
+        // Retry missed points alone, on a fresh system. Earlier points can prevent a message, e.g. by filling
+        // a cache.
         if state.pending.is_empty()
             && state.missed.len() as u64 <= state.tried
             && self.goes_on(state)
@@ -205,7 +220,8 @@ impl Sweeper<'_> {
             let next = Vec::from_iter(state.pending.iter().take(size * jobs).cloned());
             let batches = Vec::from_iter(next.chunks(next.len().div_ceil(jobs)));
             for (batch, result) in batches.iter().zip(self.perform_batches(&batches, out, state)) {
-                // After an interrupt, a batch may have ended before its judgement.
+                // An interrupted batch may have ended before it was judged, so count it only if it is
+                // invalid.
                 if self.goes_on(state) || result.is(Validity::Invalid) {
                     self.account_for(batch, &result, state)?;
                 }
@@ -306,7 +322,7 @@ impl Sweeper<'_> {
         state.verdicts.push(verdict);
         anyhow::ensure!(
             !faults.is_empty() || !self.goes_on(state),
-            "a run of the sweep has ended before its first point: {result}"
+            "a run of the sweep ended before its first fault: {result}"
         );
         if run.path().exists() {
             fs::remove_dir_all(run.path())?;
@@ -314,7 +330,8 @@ impl Sweeper<'_> {
         Ok(())
     }
 
-    /// Keeps a run that `shows` what the `result` of a batch has: that of one of the `suspects` alone, or else that of the batch.
+    /// Saves a run that reproduces a batch's `result`, as decided by `shows`: preferably a run of just one of
+    /// the `suspects`, otherwise the whole batch.
     fn report(
         &self,
         suspects: &[&SweepPoint],
@@ -323,7 +340,7 @@ impl Sweeper<'_> {
         shows: &dyn Fn(&RunResult) -> bool,
         state: &mut State,
     ) -> Result<()> {
-        // No error below may lose the failure.
+        // Record the violation first, so that an error below cannot lose it.
         state.reported.push(RunResult { run_directory: None, ..result.clone() });
         let position = state.reported.len() - 1;
         let alone = suspects.iter().take(MAX_SUSPECTS).map(|point| std::slice::from_ref(*point));
@@ -341,7 +358,8 @@ impl Sweeper<'_> {
             };
             let again =
                 (self.perform)(&self.request_for(points, self.config.out.clone(), Purpose::Test), &listener);
-            // Another failure ends the sweep just as well. The words of an error often depend on the data that earlier points have left.
+            // Accept a different violation if it also ends the sweep. An error's text often depends on data
+            // that earlier points left behind.
             if shows(&again) || self.is_final(&again) {
                 state.reported[position] = again;
                 return Ok(());
@@ -364,7 +382,7 @@ impl Sweeper<'_> {
             )
         } else if state.missed.len() as u64 > state.tried {
             Some(
-                "most messages did not come again. Let the tests do the same each time, or choose other faults with --nemesis",
+                "most messages of the first run were not sent again, so their faults did not fire. Make the tests do the same each time, or choose other faults with --nemesis",
             )
         } else if !state.pending.is_empty() && self.is_out_of_time() {
             Some("the budget is spent. Raise it, or add jobs or shards")
@@ -421,15 +439,14 @@ impl Sweeper<'_> {
         if self.config.has_finally() {
             let wait = humantime::format_duration(self.config.recovery_timeout);
             gaps.push(Gap::NotChecked {
-                what: format!("harm that comes more than {wait} after a recovery (--recovery-timeout)"),
+                what: format!(
+                    "violations that appear more than {wait} after a recovery (--recovery-timeout)"
+                ),
             });
         }
-        gaps.extend(
-            state
-                .missed
-                .iter()
-                .map(|point| Gap::NotChecked { what: format!("`{point}`: the message did not come again") }),
-        );
+        gaps.extend(state.missed.iter().map(|point| Gap::NotChecked {
+            what: format!("`{point}`: the message was not sent again, so the fault did not fire"),
+        }));
         for assumption in state.verdicts.iter().flat_map(|it| &it.assumptions) {
             if !verdict.assumptions.contains(assumption) {
                 verdict.assumptions.push(assumption.clone());

@@ -1,7 +1,8 @@
-//! Lists the points of a sweep, from the messages of two executions without faults.
+//! Lists the points of a sweep, from the messages of two executions without faults. A *point* is one fault,
+//! before or after one message.
 //!
-//! Not each fault is tried on each side of each message, since many would come to the same. Losing a reply is a cut after its request, and
-//! a sender that dies at a read has done as much as one that dies before its next write.
+//! Equivalent points are left out. For example, losing a reply is the same as cutting the connection after
+//! its request, and killing a sender at a read is the same as killing it before its next write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,36 +14,38 @@ use labrys_simulator::message::{ANY_WORDS, Intent, Message, matches};
 /// Up to this size, a request without words is taken for a length, a greeting, a heartbeat or a goodbye. AMQP's heartbeat has eight bytes.
 const MAX_FRAMING_BYTES: usize = 8;
 
-/// A message that follows a reply so soon is its second part, such as the body after a header.
+/// A message within this time of a reply counts as its second part, such as the body after a header. A longer
+/// time would merge separate messages.
 const SAME_REPLY_NS: i64 = 1_000_000;
 
-/// A write that is sent more often than this is taken to be in a loop.
+/// A write that is sent more often than this is assumed to be in a loop, whose further iterations would only
+/// lengthen the sweep.
 const MAX_REPEATS: u32 = 20;
 
-/// The part that a message plays.
+/// The purpose of a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
     /// A request that may change data.
     Write,
-    /// The reply to one, or a message that was not asked for, such as the delivery of a job.
+    /// The reply to a write, or an unsolicited message such as the delivery of a job.
     Acknowledgement,
     Read,
     Result,
 }
 
-/// Which messages count as one, so that only the first of them gets a fault.
+/// When two messages are equivalent, so that only the first gets a fault.
 #[derive(Clone, Copy)]
 enum Same {
-    /// Those between the same roles.
+    /// They pass between the same roles.
     Link,
-    /// Those with the same name.
+    /// They have the same name.
     Name,
-    /// Those that also follow the same write, if the name says little. `COMMIT` after `INSERT orders` is not the same step as after
-    /// `UPDATE accounts`.
+    /// They have the same name and, if that is generic, follow the same write. `COMMIT` after `INSERT orders`
+    /// differs from `COMMIT` after `UPDATE accounts`.
     Step,
-    /// Those with the same name that follow the same two writes of their sender.
+    /// They have the same name and follow the same two writes of their sender.
     Path,
-    /// None, up to [`MAX_REPEATS`] of one name.
+    /// Never, but at most [`MAX_REPEATS`] with the same name get a fault.
     Never,
 }
 
@@ -54,21 +57,22 @@ struct Rule {
     same: Same,
 }
 
-/// In the order in which they are tried.
+/// The rules, in the order in which they are tried. Each comment names the bugs that the rules below it look
+/// for.
 const RULES: [Rule; 13] = [
     // Work that is half done.
     Rule { part: Part::Write, action: Kill, is_after: true, same: Same::Step },
-    // A write that rests on an old read. It needs a rival, which some earlier request has set going.
+    // A write that is based on a stale read. This needs a concurrent writer, started by some earlier request.
     Rule { part: Part::Write, action: Delay, is_after: false, same: Same::Path },
     // A job that was taken, but not begun.
     Rule { part: Part::Write, action: Kill, is_after: false, same: Same::Name },
-    // A retry of what has happened, and an error that is swallowed.
+    // A retry of a write that succeeded, or a swallowed error.
     Rule { part: Part::Write, action: Cut, is_after: true, same: Same::Step },
     Rule { part: Part::Write, action: Cut, is_after: false, same: Same::Name },
     // An acknowledgement that is lost, or comes too early.
     Rule { part: Part::Acknowledgement, action: Cut, is_after: false, same: Same::Step },
     Rule { part: Part::Acknowledgement, action: Kill, is_after: true, same: Same::Step },
-    // The same statement may be harmless in a deposit, and half of a transfer.
+    // Half-done work at a repeated statement, which may be harmless in a deposit but half of a transfer.
     Rule { part: Part::Write, action: Kill, is_after: true, same: Same::Never },
     Rule { part: Part::Write, action: Cut, is_after: true, same: Same::Path },
     // A lease that expires under its holder, and a caller that gives up.
@@ -79,19 +83,20 @@ const RULES: [Rule; 13] = [
     Rule { part: Part::Result, action: Kill, is_after: false, same: Same::Link },
 ];
 
-/// So many rules are first applied to the writes that several roles make, since those have more ways to go wrong.
-const URGENT_RULES: usize = 2;
+/// Number of leading rules that are first applied to the writes that several roles make, because those have
+/// more ways to go wrong.
+const PRIORITY_RULES: usize = 2;
 
 /// A message at which faults are worth trying.
 struct Site<'a> {
     message: &'a Message,
-    /// What a trap calls it.
+    /// The name by which a fault matches the message.
     name: String,
-    /// The number of earlier messages that such a trap would match.
+    /// Number of earlier matching messages, which the fault must skip.
     skipped: u32,
     part: Part,
     intent: Intent,
-    /// For a write, the last two of its sender, the latest first.
+    /// For a write, its sender's two previous writes, the latest first.
     path: [String; 2],
     /// For a reply, the name of its request.
     request: Option<String>,
@@ -129,7 +134,7 @@ pub(super) fn points(first: &[Message], second: &[Message]) -> Vec<SweepPoint> {
                 matches!(same, Same::Never) && site.skipped < MAX_REPEATS && !is_poll(site.message);
             if !is_tried_at_request && (seen.insert(site.identity(same)) || is_distinct) {
                 let kind = &*site.message.kind;
-                let is_urgent = rank < URGENT_RULES && kind.contains(' ') && senders[kind].len() > 1;
+                let is_urgent = rank < PRIORITY_RULES && kind.contains(' ') && senders[kind].len() > 1;
                 let at = MessagePoint { is_after, message: site.name.clone(), skipped: site.skipped };
                 points.push(((!is_urgent, rank, site.intent), SweepPoint { action, at }));
             }
@@ -200,10 +205,10 @@ fn is_framing(message: &Message) -> bool {
     message.bytes <= MAX_FRAMING_BYTES && message.kind.starts_with(char::is_numeric)
 }
 
-/// Returns what a trap must wait for, for each name in the `second` execution. If a name has taken the place of a similar one, the
-/// words in which they differ are data, such as a random id of letters, and will not come again.
+/// Maps each message name in the `second` execution to the text that a fault should match. Words that differ
+/// from a similar name in the `first` are data, such as a random ID, and will not recur.
 fn stable_names(first: &[Message], second: &[Message]) -> BTreeMap<String, String> {
-    /// `app to db:`
+    /// Number of words in the prefix `app to db:`.
     const WORDS_OF_ROLES: usize = 3;
     let [before, now] =
         [first, second].map(|messages| BTreeSet::from_iter(messages.iter().map(Message::name)));

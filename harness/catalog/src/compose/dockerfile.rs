@@ -45,7 +45,7 @@ impl Dockerfile {
                     [name, value @ ..] if !name.contains('=') => vec![format!("{name}={}", value.join(" "))],
                     pairs => pairs.to_vec(),
                 };
-                // A search path, and whatever refers to other variables, is about the image.
+                // `PATH`, and values that refer to other variables, make sense only inside the image.
                 let own = pairs
                     .iter()
                     .filter_map(|pair| pair.split_once('='))

@@ -7,7 +7,7 @@ use toml::{Table, Value};
 use super::dockerfile::Dockerfile;
 use super::service::{Context, Service, relative};
 
-/// The last part of an image's name, and its shipped role.
+/// Maps the last part of an image's name to the built-in system that replaces it.
 const SHIPPED: [(&str, &str); 8] = [
     ("postgres", "postgresql"),
     ("postgresql", "postgresql"),
@@ -19,8 +19,8 @@ const SHIPPED: [(&str, &str); 8] = [
     ("etcd", "etcd"),
 ];
 
-/// Changes the services if some are built from source, or if all are plain databases and queues. Returns whether it has. Otherwise the
-/// images themselves are what is to be tested.
+/// Replaces images by installed programs if some service is built from source, or if all are plain databases
+/// and queues. Returns whether it did. In any other case, the images themselves are under test.
 pub(super) fn replace_images(
     services: &mut [Service],
     definitions: &Yaml,
@@ -74,7 +74,7 @@ fn shipped_role(service: &Service) -> Option<&'static str> {
     (service.replicas == 1 && !service.is_job).then_some(system)
 }
 
-/// Returns a note about what is different now.
+/// Replaces a service's image by a built-in system, and returns a note about the differences.
 fn use_shipped_role(service: &mut Service, system: &str) -> String {
     let [image, start, container, ..] =
         ["image", "start", "container", "ready", "port"].map(|field| service.fields.remove(field));

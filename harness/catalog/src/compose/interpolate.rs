@@ -8,6 +8,7 @@ use serde_yaml_ng::Value as Yaml;
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Maximum nesting of variables, as in `${A:-${B}}`. Variables that are nested more deeply are not expanded.
+/// The limit only bounds the recursion.
 const MAX_DEPTH: usize = 16;
 
 /// Expands the variables in every string value of `value`. Adds the names of variables that have neither a value nor a default to `unset`.

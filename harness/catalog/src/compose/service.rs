@@ -114,7 +114,8 @@ impl Translator<'_> {
             self.note("left out, because it has no `image`");
             return None;
         };
-        // An archive's path is relative to the Compose file here, but to the description there.
+        // Compose resolves an archive's path relative to its own file, but Labrys relative to the
+        // description.
         let (format, file) = image.split_at(image.find("-archive:").map_or(0, |at| at + "-archive:".len()));
         let path = self.context.project.join(file);
         if Path::new(file).is_relative() && path.is_file() {
@@ -234,7 +235,7 @@ impl Translator<'_> {
                 volumes.push(target.clone());
                 self.service.volume_sources.extend((!source.is_empty()).then_some((source, target)));
             } else if path.is_dir() || path.is_file() {
-                // A service that is built mounts its sources.
+                // No note for a service with `build`: the directory probably holds its sources, not data.
                 if !is_read_only && path.is_dir() && self.yaml["build"].is_null() {
                     self.note(&format!("{source} is mounted read-only. If it is for data, move {target} to `container.volumes`"));
                 }

@@ -187,8 +187,8 @@ impl Protocol for ReferenceStore {
         })))
     }
 
-    fn findings(&self, node: &str, log: &[u8]) -> Vec<Observation> {
-        findings(node, log)
+    fn scan_log(&self, node: &str, log: &[u8]) -> Vec<Observation> {
+        scan_log(node, log)
     }
 }
 
@@ -226,7 +226,7 @@ enum Line {
 }
 
 /// Extracts leadership and invariant-violation events from the log of `node`, in order. O(length of the log).
-fn findings(node: &str, log: &[u8]) -> Vec<Observation> {
+fn scan_log(node: &str, log: &[u8]) -> Vec<Observation> {
     let lines = log.split(|byte| *byte == b'\n');
     let is_relevant = |line: &&[u8]| contains(line, b"\"leader\"") || contains(line, b"\"invariant_broken\"");
     let parsed = lines.filter(is_relevant).filter_map(|line| serde_json::from_slice::<Line>(line).ok());
@@ -256,13 +256,13 @@ mod tests {
     }
 
     #[test]
-    fn findings_skip_other_lines_and_garbage() {
+    fn scan_log_skips_other_lines_and_garbage() {
         let log = "{\"time\":\"…\",\"level\":\"INFO\",\"node\":2,\"event\":\"leader\",\"term\":7,\"message\":\"became leader\"}\n\
                    {\"event\":\"role\",\"term\":8,\"role\":\"follower\",\"leader\":3}\n\
                    thread 'main' panicked at \"leader\"\n\
                    {\"event\":\"invariant_broken\",\"node\":2,\"what\":\"two \\\"leaders\\\"\",\"fatal\":false}\n\
                    {\"event\":\"leader\",\"te";
-        let found = findings("n2", log.as_bytes());
+        let found = scan_log("n2", log.as_bytes());
         let node = || "n2".to_owned();
         assert_eq!(
             found,

@@ -26,7 +26,7 @@ use labrys_store::security::Security;
 use labrys_workloads::additions::Addition;
 use labrys_workloads::bank::{BankOp, balances};
 use labrys_workloads::client::error;
-use labrys_workloads::transactions::{Step, completed, steps_of};
+use labrys_workloads::transactions::{TransactionStep, completed, steps_of};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use tokio::time::Instant;
 
@@ -77,8 +77,8 @@ impl Protocol for ShardedStore {
         ReferenceStore.status(address, from)
     }
 
-    fn findings(&self, node: &str, log: &[u8]) -> Vec<Observation> {
-        ReferenceStore.findings(node, log)
+    fn scan_log(&self, node: &str, log: &[u8]) -> Vec<Observation> {
+        ReferenceStore.scan_log(node, log)
     }
 }
 
@@ -113,8 +113,9 @@ impl ShardedClient {
     async fn execute(&mut self, op: &Op, deadline: Instant) -> Result<Value, Error> {
         let unsupported = || Error::Invalid(format!("unsupported operation {} {}", op.f, op.value));
         if let Some(steps) = steps_of(op) {
-            let access =
-                |step: &Step| Some(Access { key: place(&step.key, &step.key), ..Access::of(step).ok()? });
+            let access = |step: &TransactionStep| {
+                Some(Access { key: place(&step.key, &step.key), ..Access::of(step).ok()? })
+            };
             let accesses = steps.iter().map(access).collect::<Option<_>>().ok_or_else(unsupported)?;
             return Ok(completed(steps, self.transact(accesses, deadline).await?));
         }

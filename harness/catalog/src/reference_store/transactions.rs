@@ -16,7 +16,7 @@ use labrys_store::machine::{
     Transaction,
 };
 use labrys_workloads::Outcome;
-use labrys_workloads::transactions::{Action, Step, completed};
+use labrys_workloads::transactions::{Action, TransactionStep, completed};
 
 use super::client::{Next, decode, decode_record, encode, encode_element};
 
@@ -75,7 +75,7 @@ impl Change {
 }
 
 impl Access {
-    pub fn of(step: &Step) -> Result<Access, Outcome> {
+    pub fn of(step: &TransactionStep) -> Result<Access, Outcome> {
         let change = match step.action {
             Action::Read => None,
             Action::Append => Some(Change::Append(encode_element(&step.value)?)),
@@ -96,7 +96,7 @@ impl Access {
 }
 
 /// Returns the next step of a transaction, given the store's replies so far.
-pub(super) fn next(steps: Vec<Step>, transactions: TransactionMode, replies: &[Success]) -> Next {
+pub(super) fn next(steps: Vec<TransactionStep>, transactions: TransactionMode, replies: &[Success]) -> Next {
     let accesses = match steps.iter().map(Access::of).collect::<Result<Vec<Access>, Outcome>>() {
         Ok(accesses) => accesses,
         Err(unsent) => return Next::Done(unsent),

@@ -7,16 +7,16 @@ use super::*;
 use crate::reference_store::Execution;
 use crate::reference_store::one_replica::Store;
 
-fn run(store: &mut Store, steps: &[Step], transactions: TransactionMode) -> Outcome {
+fn run(store: &mut Store, steps: &[TransactionStep], transactions: TransactionMode) -> Outcome {
     store.run(transaction(steps), transactions)
 }
 
-fn append(key: i64, value: i64) -> Step {
-    Step { action: Action::Append, key: Value::Int(key), value: Value::Int(value) }
+fn append(key: i64, value: i64) -> TransactionStep {
+    TransactionStep { action: Action::Append, key: Value::Int(key), value: Value::Int(value) }
 }
 
-fn read(key: i64) -> Step {
-    Step::read(Value::Int(key))
+fn read(key: i64) -> TransactionStep {
+    TransactionStep::read(Value::Int(key))
 }
 
 /// Returns the values that a transaction read.
@@ -39,7 +39,7 @@ fn both_modes_agree_and_see_each_others_writes() {
         let lists = ["nil", "[1]", "[1 2]", "[1 2 3]"];
         assert_eq!(seen(run(&mut store, &steps, transactions)), [lists[round], lists[round + 1]]);
     }
-    let write = Step { action: Action::Write, key: Value::Int(3), value: Value::Int(7) };
+    let write = TransactionStep { action: Action::Write, key: Value::Int(3), value: Value::Int(7) };
     for transactions in [TransactionMode::OneShot, INTERACTIVE] {
         assert_eq!(seen(run(&mut store, &[write.clone(), read(3), read(4)], transactions)), ["7", "nil"]);
     }
@@ -61,11 +61,11 @@ fn an_interactive_transaction_that_only_reads_sees_one_state_and_needs_no_commit
 }
 
 /// Returns the outcome of a transaction while a concurrent one appends 9 to key 1.
-fn with_concurrent(steps: &[Step], isolation: Isolation) -> Outcome {
+fn with_concurrent(steps: &[TransactionStep], isolation: Isolation) -> Outcome {
     with_concurrent_and_defects(Defects::NONE, steps, isolation)
 }
 
-fn with_concurrent_and_defects(defects: Defects, steps: &[Step], isolation: Isolation) -> Outcome {
+fn with_concurrent_and_defects(defects: Defects, steps: &[TransactionStep], isolation: Isolation) -> Outcome {
     let mut store = Store::new(defects);
     let (mut execution, next) = Execution::begin(transaction(steps), TransactionMode::Interactive(isolation));
     let next = store.drive(&mut execution, next, 1);
@@ -90,7 +90,7 @@ fn concurrent_writes_conflict_according_to_the_level() {
 
 #[test]
 fn each_defect_permits_an_anomaly() {
-    let with = |defect: Defect, steps: &[Step]| {
+    let with = |defect: Defect, steps: &[TransactionStep]| {
         seen(with_concurrent_and_defects(Defects::from_iter([defect]), steps, Isolation::Serializable))
     };
     assert_eq!(with(Defect::TxnCommitSkipsWriteCheck, &[append(1, 1)]), Vec::<String>::new());
@@ -108,7 +108,7 @@ fn every_second_client_is_interactive_at_the_requested_level() {
 
 #[test]
 fn a_value_that_cannot_be_stored_is_not_sent() {
-    let step = Step { value: Value::from("one"), ..append(1, 1) };
+    let step = TransactionStep { value: Value::from("one"), ..append(1, 1) };
     for transactions in [TransactionMode::OneShot, INTERACTIVE] {
         let (_, next) = Execution::begin(transaction(std::slice::from_ref(&step)), transactions);
         assert!(matches!(next, Next::Done(Outcome::Fail { .. })), "{next:?}");

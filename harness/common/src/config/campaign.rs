@@ -9,6 +9,7 @@ use serde::Serialize as _;
 
 use super::{ConfigError, TestConfig, TestOptions};
 
+/// The width at which comments are wrapped, to fit an editor's window.
 const LINE_CHARS: usize = 120;
 
 type Resolve = fn(TestOptions, Seed) -> Result<TestConfig, ConfigError>;
@@ -38,7 +39,7 @@ impl TestConfig {
     /// Returns the options that cannot be omitted without changing the run.
     fn essential_options(&self, resolve: Resolve) -> toml::Table {
         let mut options: toml::Table = self.to_toml().parse().unwrap_or_default();
-        // The default date is another one tomorrow.
+        // Always keep a date that is set, because its default changes every day.
         let names: Vec<String> =
             options.keys().filter(|name| *name != "date" || self.date.is_empty()).cloned().collect();
         for name in names {

@@ -14,6 +14,7 @@ use super::{
 /// Maximum number of nodes: their addresses share one /24.
 const MAX_NODES: usize = 99;
 
+/// Plans and workloads count whole milliseconds, so a shorter duration would become 0.
 const MIN_DURATION: Duration = Duration::from_millis(1);
 
 /// A run records its seed in TOML, whose integers are signed 64-bit.
@@ -22,7 +23,7 @@ pub(super) const MAX_TOML_SEED: u64 = i64::MAX as u64;
 impl TestConfig {
     /// Returns the time at which a simulated run starts, if it is set.
     pub fn date(&self) -> Option<std::time::SystemTime> {
-        // Clocks have 64 bits of nanoseconds, and faults move them both ways.
+        // Clocks are 64-bit counts of nanoseconds. Leave room for faults to move them in both directions.
         let after = |years: u64| std::time::UNIX_EPOCH + Duration::from_secs(years * 31_556_952);
         humantime::parse_rfc3339(&self.date).ok().filter(|date| (after(1)..after(230)).contains(date))
     }

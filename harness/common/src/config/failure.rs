@@ -1,25 +1,25 @@
-//! [`RecordedFailure`]: what a campaign file says about the failure that it once reproduced.
+//! [`RecordedFailure`]: what a campaign file says about the violation that it once reproduced.
 
 use labrys_checker::failure::FailureId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A failure of a simulated run, and how often its faults caused it with other seeds.
+/// A violation in a simulated run, and how often its faults caused it with other seeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecordedFailure {
-    /// The checker that objected.
+    /// The checker that reported it.
     pub checker: String,
     /// Which crash or broken invariant it was, if it was one.
     pub name: Option<String>,
-    /// Number of runs that failed in this way.
+    /// Number of runs that showed this violation.
     pub failed: u64,
     /// Number of runs with other seeds; 0 if none was made.
     pub runs: u64,
 }
 
 impl RecordedFailure {
-    /// Returns a failure whose rate has not been measured.
+    /// Returns a violation whose rate has not been measured.
     pub fn of(id: &FailureId) -> RecordedFailure {
         RecordedFailure { checker: id.checker.clone(), name: id.name.clone(), failed: 0, runs: 0 }
     }
@@ -29,7 +29,7 @@ impl RecordedFailure {
         id.is_alike(&FailureId { name: self.name.clone(), ..FailureId::of_checker(&self.checker) })
     }
 
-    /// Returns the text of a `campaign` file with this failure as its first line.
+    /// Returns the text of a `campaign` file with this violation as its first line.
     pub fn added_to(&self, campaign: &str) -> String {
         let value = toml::Value::try_from(self).expect("the counts are from TOML, or small");
         format!("failure = {value}\n{campaign}")

@@ -83,7 +83,8 @@ pub enum InboundCut {
 }
 
 impl InboundCut {
-    /// How long a node must stay the leader to count as stable, as a multiple of the failover time.
+    /// How long a node must stay the leader to count as stable, as a multiple of the failover time. It spans
+    /// several elections, so that a node that disrupts the leader has time to do so.
     pub const STABLE_FAILOVER_TIMES: u32 = 10;
 
     /// The fault kind that [`InboundCut::Removed`] needs.

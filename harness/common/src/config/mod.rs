@@ -60,7 +60,7 @@ pub enum ConfigError {
 }
 
 /// The evidence that a run's verdict is based on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Checks {
     /// Everything that the system exposes, including the internal state of its nodes
@@ -93,12 +93,13 @@ macro_rules! options {
                 $(#[serde(with = $with_option)] #[schemars(with = "Option<String>")])?
                 pub $field: Option<$type>,
             )+
-            /// Whether to randomize the options that you leave unset (swarm testing). The chosen values are printed. With false, unset
-            /// options keep fixed defaults [default: true; false with a campaign file]
+            /// Randomize the options that you leave unset (swarm testing)
+            ///
+            /// The chosen values are printed. With false, unset options keep fixed defaults [default: true; false with a campaign file]
             #[arg(long, value_name = "BOOL")]
             pub swarm: Option<bool>,
-            /// The failure that this simulated run once had, as `labrys shrink` records it. If the run passes, its faults are tried with
-            /// enough other seeds to show that the failure is fixed. A gate runs such a campaign once, with its own seed
+            /// The violation that this simulated run once showed, as `labrys shrink` records it. If the run is now valid, its faults are
+            /// tried with enough other seeds to show that the bug is fixed. A gate runs such a campaign once, with its own seed
             #[arg(skip)]
             pub failure: Option<RecordedFailure>,
         }
@@ -127,7 +128,8 @@ macro_rules! options {
         impl TestOptions {
             /// Returns these options, with each unset option taken from `other`.
             pub fn or(self, mut other: TestOptions) -> TestOptions {
-                // That key qualifies the faults beside which it stands.
+                // `unavailable` refers to the `nemesis` of the same options, so it is overridden along with
+                // it.
                 if self.nemesis.is_some() && other.nemesis.is_some() {
                     other.unavailable = None;
                 }
@@ -178,11 +180,14 @@ macro_rules! options {
     };
 }
 
-/// The default duration of a run.
+/// The default duration of a run. A longer run reaches more states, but a series then tries fewer
+/// configurations.
 pub const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(30);
 
 options! {
-    /// Name of the test, and of the directory that holds its runs. Defaults to the name of the system
+    /// Name of the test, and of the directory that holds its runs
+    ///
+    /// Defaults to the name of the system
     [value_name = "NAME"] name: String = |_| "labrys".to_owned();
     /// Number of nodes, 1 to 99
     [value_name = "N"] nodes: usize = |_| 5;
@@ -194,17 +199,19 @@ options! {
     time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| DEFAULT_TIME_LIMIT;
     /// Number of clients: 10, or 2n for two per node
     [value_name = "N|Nn"] concurrency: Concurrency = |_| Concurrency::Threads(10);
-    /// Mean operations per second over all clients; 0 means unlimited
+    /// Mean operations per second in total; 0 means unlimited
     [value_name = "OPS/S"] rate: f64 = |_| 1000.0;
-    /// What the clients do, e.g. register or list-append; a file such as inventory.py; or none for faults without clients
+    /// What the clients do, e.g. register or list-append
+    ///
+    /// It can also be a file such as inventory.py, or none for faults without clients
     [value_name = "NAME|FILE"] workload: String = |_| "register".to_owned();
     /// A command that is the workload, such as a test suite, or a directory of commands in the convention of Antithesis. On the command
     /// line it follows `--`. See docs/services.md
     @skip command: Vec<String> = |_| Vec::new();
-    /// Shell command that checks your promise after the recovery
-///
-/// The tests may then fail under faults. It must print `examined N`, where N counts the records that it has looked at, and grows when
-/// the tests run. See docs/services.md
+    /// Shell command that checks your data after the recovery
+    ///
+    /// The tests may then fail under faults. It must print `examined N`, where N counts the records that it has looked at, and grows when
+    /// the tests run. See docs/services.md
     [value_name = "COMMAND"]
     finally: String = |_| String::new();
     /// Whether to try one fault at a time at each kind of message, or which such points to try
@@ -213,18 +220,18 @@ options! {
     /// run is a sweep, and the others have random faults
     @skip
     sweep: Sweep = |_| Sweep::OFF;
-    /// Model that the history is checked against: a built-in name, or a file with your own model or checker
+    /// Built-in model, or a file with your own model or checker
     ///
     /// For example, total-queue suits a queue that delivers at least once. By default, Labrys uses the model that the system's description
     /// lists for the workload under `models`. If the description lists none, Labrys uses the workload's own model. See docs/workloads.md
     [value_name = "NAME|FILE"] model: String = |_| String::new();
-    /// Isolation level that clients request and transactions must satisfy, e.g. snapshot-isolation
+    /// Isolation level to request and check, e.g. serializable
     ///
     /// The sessions workload takes a session guarantee instead, such as read-your-writes, and defaults to causal. See docs/transactions.md
     [value_name = "LEVEL"] consistency: String = |_| Level::default().to_string();
     /// Faults to inject, e.g. partition,kill:leader; or none, or all
     ///
-    /// Each entry is a fault kind; the end of `labrys test --help` lists the kinds. Related kinds form a family: for example,
+    /// Each entry is a fault kind; `labrys help test` describes the kinds. Related kinds form a family: for example,
     /// partition-halves belongs to the family partition.
     ///
     /// `all` selects every family that the system and the testbed support, except restart, reboot and message.
@@ -232,12 +239,15 @@ options! {
     /// To give one kind its own --nemesis-interval, append a duration, as in `kill=3s`
     [value_name = "KIND[:TARGET]", value_delimiter = ',']
     nemesis: Vec<String> = |_| ["partition", "pause", "kill"].map(String::from).to_vec();
-    /// Mean duration of a fault, and mean time between two faults of the same kind; at least 20ms
+    /// Mean duration of a fault, and of the gap after it
     ///
-    /// The special value 0s makes each of these times random, between 0.1 and 10 times --failover-time
+    /// The gap is the time between two faults of the same kind. The minimum is 20ms. The special value 0s makes each of these times
+    /// random, between 0.1 and 10 times --failover-time
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     nemesis_interval: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(5);
-    /// Roughly how long the system takes to elect a leader. Random fault durations and lease lengths scale with it
+    /// Roughly how long the system takes to elect a leader
+    ///
+    /// Random fault durations and lease lengths scale with it
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
     /// Length of each fault-free period, in which the cluster can recover; 0s disables these periods
@@ -258,9 +268,10 @@ options! {
     /// On real nodes, Labrys also measures the percentage of seconds in which no operation succeeded, and holds back new faults while that
     /// percentage exceeds the budget
     @skip outage_budget: u8 = |_| 100;
-    /// Fault kinds or families that must each take effect at least once, or else the verdict is unknown; or all, or none
+    /// Faults that must take effect, or the verdict is unknown
     ///
-    /// By default, each kind that you name in --nemesis must, and each fault that --faults lists
+    /// Name fault kinds or families, each of which must take effect at least once; or all, or none. By default, each kind that you name
+    /// in --nemesis must, and each fault that --faults lists
     [value_name = "KIND", value_delimiter = ',']
     require_effect: Vec<String> = |_| Vec::new();
     /// Seed of all random choices; printed by every run
@@ -271,24 +282,27 @@ options! {
     ///
     /// Defaults to the next midnight in UTC, so that a certificate which is valid today works. A run's test.toml records it
     @skip date: String = |_| String::new();
-    /// Mean time that the simulator adds to each message between two nodes while the clients run. Randomized runs draw it
+    /// Mean time that the simulator adds to each message between two nodes while the clients run. It is randomized with `swarm`
     @skip
     link_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
-    /// Mean time that the simulator adds to each sync while the clients run. Randomized runs draw it
+    /// Mean time that the simulator adds to each sync while the clients run. It is randomized with `swarm`
     @skip
     sync_latency: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
     /// Fault families that are planned, but then left out. A randomized run lists those that its machine cannot inject
     @skip
     unavailable: Vec<Family> = |_| Vec::new();
-    /// Any number but 0 gives the clients other operations, while the faults and the slow points stay those of the seed
+    /// Any number but 0 gives the clients other operations. The faults, and the places where the simulator delays a node, stay those of
+    /// the seed
     @skip variation: u32 = |_| 0;
-    /// Number of keys in use at a time; at most the number of clients
+    /// Number of keys in use at a time; at most one per client
     [value_name = "N"] key_count: usize = |_| 5;
-    /// Number of operations on a key before the clients move on to a new key
+    /// Number of operations on a key before it is replaced
     [value_name = "N"] ops_per_key: u64 = |_| 500;
-    /// Write a distinct value each time, so that every read identifies its write. Otherwise writes choose among five values
+    /// Write a distinct value each time
+    ///
+    /// Every read then identifies its write. Otherwise writes choose among five values
     [value_name = "BOOL"] unique_values: bool = |_| false;
-    /// Where the nodes run
+    /// Where the nodes run: netns, ssh, attached or sim
     [value_name = "NAME", value_enum] testbed: TestbedKind = |_| TestbedKind::default();
     /// File system that holds the nodes' data in runs with power cuts or disk faults
     ///
@@ -304,20 +318,26 @@ options! {
     ///
     /// `labrys system show NAME` lists a system's options
     [value_name = "NAME=VALUE"] option: Vec<String> = |_| Vec::new();
-    /// Option or environment variable whose value must not appear in the files and output of the run; repeatable. See SECURITY.md
+    /// Option or environment variable whose value is redacted; repeatable
+    ///
+    /// The value appears neither in the files nor in the output of the run. See SECURITY.md
     [value_name = "NAME"] secret: Vec<String> = |_| Vec::new();
     /// Directory for the run directories
     [value_name = "DIR"] out: PathBuf = |_| PathBuf::from(crate::output::DEFAULT);
-    /// How long a client waits for a response. Final reads on real nodes wait at least 2s
+    /// How long a client waits for a response
+    ///
+    /// Final reads on real nodes wait at least 2s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
-    /// How long the cluster may take to start, and to recover after the last fault. Client programs get the same time to start
+    /// How long the cluster may take to start, and to recover
+    ///
+    /// The recovery begins after the last fault. Client programs get the same time to start
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
-    /// End the run with a liveness check, in which one node can send but not receive
+    /// Check liveness while one node can send but not receive
     ///
-    /// The value selects that node. The other nodes must have a leader in spite of the cut. The check needs at least three nodes, and the
-    /// nodes must report their leader
+    /// The check comes at the end of the run, and the value selects the node. The other nodes must have a leader in spite of the cut.
+    /// The check needs at least three nodes, and the nodes must report their leader
     [value_name = "ROLE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
     /// Which clock the clock faults change
     ///
@@ -325,37 +345,47 @@ options! {
     /// - `libfaketime`: the wall clock of each node's process.
     @skip clock_by: ClockControl = |_| ClockControl::Own;
     /// Which evidence the verdict may use
-    [value_name = "EVIDENCE", value_enum] checks: Checks = |_| Checks::All;
-    /// How long the checker may search before the verdict is unknown
+    @skip checks: Checks = |_| Checks::All;
+    /// Time for the checker, after which the verdict is unknown
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     check_time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(120);
-    /// The run is invalid if no operation succeeds for longer than this; 0s means unlimited
+    /// Longest allowed time without a successful operation
+    ///
+    /// A longer outage makes the run invalid; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_outage: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::ZERO;
-    /// The run is invalid if outages of 500ms or more take more than this percentage of its duration; 100 means unlimited
+    /// Largest allowed share of the run spent in outages
+    ///
+    /// Outages of 500ms or more count. A larger share makes the run invalid; 100 means unlimited
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     max_outage_percent: u8 = |_| 100;
-    /// The run is invalid if no operation succeeds within this time after a fault ends; 0s means unlimited
+    /// Longest allowed time from a fault's end to a success
+    ///
+    /// The run is invalid if no operation succeeds within this time; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
-    /// The run is invalid if less than this percentage of operations succeeds. A failed cas, acquire or release is not counted
+    /// Smallest allowed share of successful operations
+    ///
+    /// A smaller share makes the run invalid. A failed cas, acquire or release is not counted
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     min_success_percent: u8 = |_| 0;
     /// Stop a run soon after its first new violation
     ///
-    /// Known failures stop nothing, and your own models and checkers judge only at the end. --keep-going turns this off
+    /// A violation with a waiver stops nothing, and your own models and checkers judge only at the end. --keep-going turns this off
     [value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true"]
     fail_fast: bool = |_| true;
-    /// Enable a known bug of the reference store; repeatable
+    /// Enable a deliberate bug of the reference store; repeatable
     ///
-    /// The reference store is Labrys's own Raft store, and the default system. `labrys-store defects` lists the names of its bugs
+    /// The reference store is Labrys's own Raft store, and the default system. `labrys-store defects` lists its defects
     [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
-    /// File that lists the machines for --testbed ssh, in node order; see docs/ssh.md
+    /// The machines for --testbed ssh, in node order; see docs/ssh.md
     ///
     /// A campaign file can also have the content of that file as a table
     [value_name = "HOSTS.TOML"] hosts: Inventory = |_| Inventory::default();
-    /// Inject the faults that this file lists, instead of random faults. The file is a run's internal/schedule.jsonl, or TOML with `faults = [...]`
+    /// Inject the faults in this file, instead of random ones
+    ///
+    /// The file is a run's internal/schedule.jsonl, or TOML with `faults = [...]`
     [value_name = "FILE", value_parser = read_faults]
     faults: FaultList = |_| FaultList::default();
     /// Named commands that the fault kind application-command runs on the nodes
@@ -519,7 +549,7 @@ impl TestConfig {
         let of_workload = || {
             labrys_workloads::entry(&self.workload).map_or(&*self.workload, |entry| entry.checked_by.name())
         };
-        // The model of commands is for the histories that they record themselves.
+        // With a command, `--model` applies to the histories that the command records, not to the run's own.
         if self.model.is_empty() || self.has_command() { of_workload() } else { &self.model }
     }
 

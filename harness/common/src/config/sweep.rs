@@ -17,9 +17,9 @@ pub enum Sweep {
 }
 
 impl Sweep {
-    /// The faults come at their times.
+    /// No sweep: faults follow a schedule.
     pub const OFF: Sweep = Sweep::All(false);
-    /// The run stands for a whole sweep.
+    /// A whole sweep: this run lists the points, and further runs try them.
     pub const WHOLE: Sweep = Sweep::All(true);
 
     /// Returns the points that the run itself tries.
@@ -39,14 +39,14 @@ impl TestOptions {
 }
 
 impl TestConfig {
-    /// Returns whether `--finally` judges, so that tests may fail under faults.
+    /// Returns whether `--finally` is set, so that tests may fail under faults.
     pub fn has_finally(&self) -> bool {
         !self.finally.is_empty()
     }
 
     pub(super) fn check_sweep(&self) -> Result<(), ConfigError> {
         check(!self.has_finally() || self.has_command() && self.system != NO_SYSTEM, "--finally", || {
-            "it judges what a command has done to a system. Add --system, and the command after `--`"
+            "a sweep needs a system and a command that tests it. Add --system, and the command after `--`"
                 .to_owned()
         })?;
         check(self.sweep != Sweep::Points(Vec::new()), "sweep", || {

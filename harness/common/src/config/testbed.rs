@@ -20,17 +20,17 @@ pub enum TestbedKind {
     Sim,
 }
 
-/// What a testbed can do. Other code asks for these, and not for the testbed's name.
+/// What a testbed can do. Other code should test these rather than the testbed's name.
 #[derive(Clone, Copy, Debug)]
 pub struct Capabilities {
-    /// The seed determines the whole execution. So one repetition proves as much as many, and only another seed gives another run.
+    /// Whether the seed determines the whole execution, so that repeating a seed replays the run exactly.
     pub replays: bool,
-    /// Time is virtual: any clock can be set, and the machine's load changes nothing. But no limit on real time or resources holds, and
-    /// each operation costs much CPU time.
+    /// Whether time is virtual. If so, any clock can be set and the machine's load has no effect, but limits
+    /// on real time and resources do not apply, and operations cost more CPU time.
     pub has_virtual_time: bool,
-    /// It sees each message that a node sends, and can aim a fault at one.
+    /// Whether the testbed sees each message that a node sends, and can inject a fault at one.
     pub sees_messages: bool,
-    /// The nodes see this machine's files.
+    /// Whether the nodes can read this machine's files.
     pub is_local: bool,
 }
 

@@ -38,7 +38,8 @@ const MARKS: [&str; 9] = [
     "net-journal",
 ];
 
-/// How much is read of the log, whose start has the options, and of the results.
+/// How much to read of the log and of the results. The log can be huge, but has the options at its start. The
+/// results must be parsed whole, so they get more.
 const LOG_START_BYTES: usize = 1 << 20;
 const RESULTS_BYTES: usize = 16 << 20;
 
@@ -96,7 +97,7 @@ pub struct FromRun {
     pub assumptions: Vec<String>,
     /// Whether the test ran to its end.
     pub finished: Option<bool>,
-    /// The levels that the test asked for, if they amount to none of ours.
+    /// The levels that the test asked for, if they match no single level of Labrys.
     pub unclear_levels: Option<Value>,
 }
 
@@ -118,7 +119,7 @@ impl JepsenRun {
         })
     }
 
-    /// Returns the log if it may have operations. That is all that a run leaves which is stopped before its end.
+    /// Returns the log if it may have operations. A run that was interrupted leaves no other history.
     pub(super) fn log_with_operations(&self, limit_bytes: usize) -> Option<&File> {
         let log = self.log.as_ref()?;
         let Ok(bytes) = read_start(log, limit_bytes) else { return Some(log) };

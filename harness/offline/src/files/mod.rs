@@ -255,7 +255,8 @@ impl Histories {
         Ok(())
     }
 
-    /// Adds the runs below a directory that probably has the files of a node. It may be a store, beside a stray `jepsen.log`.
+    /// Adds the runs below a directory that probably has the files of a node. It may instead be Jepsen's
+    /// `store` directory, beside a stray `jepsen.log`.
     fn search_for_runs(&mut self, directory: &File) -> anyhow::Result<()> {
         // The files of a node can have any permissions, and link anywhere.
         let Ok(entries) = entries(directory) else { return Ok(()) };
@@ -351,7 +352,8 @@ fn is_not_history(path: &Path) -> bool {
     [".git", ".gitignore", ".gitkeep", ".DS_Store", "__MACOSX", ".io-points.jsonl", ".reached.jsonl"].contains(&name)
         // The attributes of files in an archive from macOS.
         || name.starts_with("._")
-        // In a copy of a store, the link to the newest run often leads nowhere, or has become a file with the run's path.
+        // In a copy of Jepsen's `store` directory, the link to the newest run often leads nowhere, or has
+        // become a file with the run's path.
         || ["latest", "current"].contains(&name) && !path.is_dir() && is_path_or_nothing(path)
         // `runs.json` lists the runs that have no run directory and so cannot be checked. Skip it if it is empty. Otherwise let it fail
         // as an unreadable history, so that the user learns of those runs.
@@ -360,8 +362,9 @@ fn is_not_history(path: &Path) -> bool {
 }
 
 fn is_path_or_nothing(link: &Path) -> bool {
-    const LONGEST_PATH: u64 = 4096;
+    /// Linux's `PATH_MAX`.
+    const MAX_PATH_BYTES: u64 = 4096;
     let is_path = |text: String| text.lines().count() <= 1 && !text.starts_with(['{', '[', '(']);
-    let is_small = link.metadata().is_ok_and(|file| file.is_file() && file.len() <= LONGEST_PATH);
+    let is_small = link.metadata().is_ok_and(|file| file.is_file() && file.len() <= MAX_PATH_BYTES);
     !link.exists() || is_small && std::fs::read_to_string(link).is_ok_and(is_path)
 }

@@ -11,10 +11,10 @@ const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
 /// The budget grows with the elapsed time, but has a head start: it is computed as if at least this many seconds had elapsed. Otherwise
 /// the first fault would end before a slow system reacts.
-const MIN_ADVANCE_S: u64 = 20;
+const MIN_HEAD_START_S: u64 = 20;
 
-/// For slower systems, the head start of `MIN_ADVANCE_S` grows to this many times the failover time, if that is longer.
-const ADVANCE_FAILOVERS: u32 = 10;
+/// For slower systems, the head start of `MIN_HEAD_START_S` grows to this many times the failover time, if that is longer.
+const HEAD_START_FAILOVERS: u32 = 10;
 
 /// Below this many operations per second, a second without a success may occur by chance.
 const MIN_RATE: f64 = 10.0;
@@ -23,7 +23,7 @@ const MIN_RATE: f64 = 10.0;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutageBudget {
     percent: u64,
-    advance_s: u64,
+    head_start_s: u64,
     /// Seconds without a success before `counted_until_s`.
     lost_s: u64,
     /// The second after the last success.
@@ -37,10 +37,11 @@ impl OutageBudget {
         let is_frequent = config.workload_options().rate_per_second.is_none_or(|rate| rate >= MIN_RATE)
             && config.workload != NO_WORKLOAD;
         let may_skip = config.faults.0.is_empty() && config.require_effect.is_empty();
-        let advance_s = config.failover_time.saturating_mul(ADVANCE_FAILOVERS).as_secs().max(MIN_ADVANCE_S);
+        let head_start_s =
+            config.failover_time.saturating_mul(HEAD_START_FAILOVERS).as_secs().max(MIN_HEAD_START_S);
         (config.outage_budget < 100 && may_skip && is_frequent).then_some(OutageBudget {
             percent: config.outage_budget.into(),
-            advance_s: advance_s.min(config.time_limit.as_secs()),
+            head_start_s: head_start_s.min(config.time_limit.as_secs()),
             lost_s: 0,
             counted_until_s: 0,
         })
@@ -57,7 +58,7 @@ impl OutageBudget {
     pub(super) fn is_spent(&self, now_ns: u64) -> bool {
         let second = now_ns / NANOSECONDS_PER_SECOND;
         let lost_s = self.lost_before_s(second);
-        lost_s > 0 && (lost_s + 1) * 100 > (second + 1).max(self.advance_s) * self.percent
+        lost_s > 0 && (lost_s + 1) * 100 > (second + 1).max(self.head_start_s) * self.percent
     }
 
     /// Returns the next time at which [`OutageBudget::is_spent`] can change.

@@ -38,8 +38,8 @@ pub struct NemesisSetup {
     pub testbed: NetnsTestbedConfig,
 }
 
-/// Adds to a view what a fault needs to know of the present, such as the leaders.
-pub type Look = Arc<dyn Fn(&Fault, &mut View) + Send + Sync>;
+/// A callback that adds the current cluster state that a fault needs, such as the leaders, to a view.
+pub type UpdateView = Arc<dyn Fn(&Fault, &mut View) + Send + Sync>;
 
 struct State {
     writer: ScheduleWriter,
@@ -109,12 +109,12 @@ impl Connection {
 pub struct FaultDriver {
     nemesis: Arc<Connection>,
     threads: usize,
-    /// Steps share this lock, and healing excludes them.
+    /// Held for reading while a fault is applied or undone, and for writing by `heal`.
     steps: Arc<RwLock<()>>,
     state: Arc<Mutex<State>>,
     planned: Arc<BTreeMap<u64, Scheduled>>,
     view: Arc<View>,
-    look: Look,
+    update_view: UpdateView,
     io_points: Option<Arc<IoPoints>>,
     clock: Arc<dyn Clock>,
     pub(crate) due_times: DueTimes,
@@ -123,14 +123,14 @@ pub struct FaultDriver {
 }
 
 impl FaultDriver {
-    /// Creates a driver that records injected faults in `schedule_file`. `view` and `look` are used to resolve targets to nodes:
-    /// `view` holds the facts that do not change during the run, and `look` adds the others.
+    /// Creates a driver that records injected faults in `schedule_file`. `view` and `update_view` are used to resolve targets to nodes:
+    /// `view` holds the facts that do not change during the run, and `update_view` adds the others.
     pub(crate) fn new(
         nemesis: Box<dyn FaultLink>,
         schedule: &Schedule,
         schedule_file: &Path,
         view: View,
-        look: Look,
+        update_view: UpdateView,
         clock: Arc<dyn Clock>,
         seed: Seed,
     ) -> Result<FaultDriver> {
@@ -150,7 +150,7 @@ impl FaultDriver {
             state: Arc::new(Mutex::new(state)),
             planned: Arc::new(schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect()),
             view: Arc::new(view),
-            look,
+            update_view,
             io_points: None,
             due_times: DueTimes::default(),
             clock,
@@ -189,7 +189,7 @@ impl FaultDriver {
             Some(injected) => injected.resolved.clone(),
             None => {
                 let mut view = View::clone(&self.view);
-                (self.look)(&planned.fault, &mut view);
+                (self.update_view)(&planned.fault, &mut view);
                 let mut resolved = state.resolver.resolve_by_id(planned, view);
                 self.io_points
                     .iter()
@@ -224,7 +224,8 @@ impl FaultDriver {
         (value, error)
     }
 
-    /// Executes and records a step whose time no generator decides.
+    /// Applies or undoes a fault at once, and records that in the history. Sweeps use this instead of the
+    /// generator.
     pub(crate) async fn step(
         &self,
         action: Action,
@@ -325,14 +326,13 @@ impl FaultDriver {
         response.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
     }
 
-    /// Undoes all faults that are still active because the run was stopped or an undo failed, and records the results
-    /// in the history and `schedule.jsonl`.
+    /// Undoes all faults that are still active because the run was stopped or an undo failed, and records the
+    /// results in the history and `schedule.jsonl`.
     ///
-    /// Returns `Ok(Err(reason))` if the cluster did not re-add its removed members before the timeout `within` expired. That is the
-    /// system's failure, not the harness's.
+    /// Returns `Ok(Err(reason))` if the cluster did not re-add its removed members before the timeout
+    /// `within` expired. The system is to blame for that, not the harness.
     ///
-    /// # Errors
-    /// Fails if any other fault cannot be undone.
+    /// # Errors Fails if any other fault cannot be undone.
     pub fn heal(&self, history: &dyn EventSink, within: Duration) -> Result<Readiness> {
         let _alone = self.steps.write().unwrap_or_else(PoisonError::into_inner);
         let mut state = lock(&self.state);

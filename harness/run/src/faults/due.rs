@@ -1,4 +1,5 @@
-//! [`DueTimes`]: when the steps of faults were due. A list of faults with these times repeats the run.
+//! [`DueTimes`]: when each fault was due to be applied and undone. A fault list with these times replays the
+//! run.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

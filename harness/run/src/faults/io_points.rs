@@ -1,6 +1,6 @@
-//! Chooses the I/O point of each `io-point` fault, so that the runs of a series visit all points in turn. An I/O point is a file
-//! operation that a node performs, such as `rename state` or `sync log`, or the moment before or after it sends a kind of message. The
-//! fault fires when the node next reaches that point.
+//! Chooses the I/O point of each `io-point` fault, so that the runs of a series try all points in turn. An
+//! I/O point is a file operation that a node performs, such as `rename state` or `sync log`, or the moment
+//! before or after it sends a kind of message. The fault fires when the node next reaches that point.
 //!
 //! Each attempt is appended to a file in the series' output directory, which concurrent runs can share.
 
@@ -30,7 +30,8 @@ enum Action {
     Message(MessageAction),
 }
 
-/// 2⁶⁴ divided by the golden ratio. Its multiples fall into the largest gaps that earlier ones have left.
+/// 2⁶⁴ divided by the golden ratio, as in Fibonacci hashing. Its consecutive multiples are spread evenly
+/// modulo 2⁶⁴.
 const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// A line of the file. It records that a point was discovered, or that a fault was armed at it.
@@ -53,9 +54,9 @@ pub(crate) struct IoPoints {
     reached: Reached,
     /// For each node, how many of the entries that `reached` returns are from the cluster's set-up.
     setup_lengths: BTreeMap<String, usize>,
-    /// A supervised run must not depend on other runs. So all put the points on the same circle, and consecutive seeds begin where the
-    /// earlier ones have left the largest gap.
-    start_on_circle: Option<u64>,
+    /// Where a simulated run starts on a hash ring of the points. Such a run must not depend on the attempts
+    /// of other runs, so it tries the points in ring order. Consecutive seeds start far apart.
+    ring_start: Option<u64>,
     /// The points that were chosen for faults that have not ended yet. The file does not count those.
     armed: Mutex<Vec<String>>,
 }
@@ -66,13 +67,13 @@ impl IoPoints {
         let setup_lengths =
             config.node_names().into_iter().map(|node| (reached(Family::Disk, &node).len(), node));
         let setup_lengths = setup_lengths.map(|(length, node)| (node, length)).collect();
-        let start_on_circle = config.capabilities().replays.then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
+        let ring_start = config.capabilities().replays.then(|| config.seed.0.wrapping_mul(GOLDEN_STEP));
         IoPoints {
             file: config.out.join(FILE),
             system: config.system.clone(),
             reached,
             setup_lengths,
-            start_on_circle,
+            ring_start,
             armed: Mutex::default(),
         }
     }
@@ -139,7 +140,8 @@ impl IoPoints {
         Some(point)
     }
 
-    /// Returns the next of `points` for the fault `id`, and how often that has not fired there.
+    /// Returns the least tried of `points` for the fault `id`, and how often `action` has been armed there
+    /// without firing.
     fn least_tried(
         &self,
         points: &BTreeMap<String, usize>,
@@ -157,16 +159,16 @@ impl IoPoints {
         let mut armed = lock(&self.armed);
         let priority = |point: &&String| {
             let attempts = tries_at(point).len() + armed.iter().filter(|it| it == point).count();
-            // Each action has its own circle, so that a run tries them at different points.
-            let circle = if let Action::Message(action) = action { action as u64 } else { 0 };
-            let lot = self.start_on_circle.map(|start| Seed(circle).fork(point).0.wrapping_sub(start));
+            // Each message action has its own hash ring, so that a run tries the actions at different points.
+            let ring = if let Action::Message(action) = action { action as u64 } else { 0 };
+            let ring_distance = self.ring_start.map(|start| Seed(ring).fork(point).0.wrapping_sub(start));
             let is_rare = is_rare(points, point);
             // Nothing makes a node send a rare message, so a fault there may wait in vain.
             let may_wait = is_rare && matches!(action, Action::Message(_));
             (
                 attempts,
                 may_wait,
-                lot,
+                ring_distance,
                 is_rare,
                 OPERATIONS.iter().position(|operation| point.starts_with(operation)),
             )

@@ -19,11 +19,12 @@ use labrys_testbed::{FaultLink, hosts_from};
 
 use super::NemesisSetup;
 
-/// Time for the nemesis to respond to a request. The timeouts inside the nemesis are much shorter, and the interpreter's timeout for a
-/// nemesis operation is slightly longer.
+/// Time for the nemesis to respond to a request. The timeouts inside the nemesis are much shorter, and the
+/// interpreter's timeout for a nemesis operation is longer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// Time for the nemesis to exit after its input is closed.
+/// Time for the nemesis to exit after its input is closed. Generous, because it undoes its remaining faults
+/// first.
 pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct NemesisProcess {

@@ -27,17 +27,18 @@ pub fn planned(config: &TestConfig) -> Result<Plan, ConfigError> {
 
 /// Returns how long a stall of a sweep lasts.
 pub fn stall_time(config: &TestConfig) -> Duration {
-    // With a failover time of a second, it outlasts the usual timeout of 30 s. Tests that must pass meanwhile seldom wait so long, so
-    // for them it only outlasts one of 5 s.
+    // With a failover time of 1 s, 35 s outlasts the common timeout of 30 s. Without `--finally` the tests
+    // must pass despite the stall, and they seldom wait that long, so it only outlasts a timeout of 5 s.
     config.failover_time.saturating_mul(if config.has_finally() { 35 } else { 6 })
 }
 
-/// Returns the fault of a point. It has no time of its own, and its duration counts from the moment at which it fires.
+/// Returns the fault for a point of a sweep. It has no start time, and its duration counts from when it
+/// fires.
 fn fault_at(point: &SweepPoint, config: &TestConfig) -> Scheduled {
     let (action, duration) = match point.action {
         SweepAction::Cut => (MessageAction::Cut, Duration::ZERO),
         SweepAction::Kill => (MessageAction::Kill, config.failover_time),
-        // A worker that polls each second gets its turn.
+        // By default 1.5 s: long enough for a worker that polls every second to run in between.
         SweepAction::Delay => (MessageAction::Stall, config.failover_time.saturating_mul(3) / 2),
         SweepAction::Stall => (MessageAction::Stall, stall_time(config)),
     };
@@ -47,7 +48,7 @@ fn fault_at(point: &SweepPoint, config: &TestConfig) -> Scheduled {
 
 /// Returns a warning for each requested fault kind that the plan does not contain.
 pub fn unplanned_faults(plan: &Plan) -> Vec<String> {
-    // The command has named the unavailable families already.
+    // The command line has already reported the unavailable families.
     plan.left_out
         .iter()
         .filter(|(_, why)| *why != LeftOut::Unavailable)
@@ -111,7 +112,7 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
     }
     let kinds = if requested.is_empty() { config.fault_kinds()? } else { Vec::new() };
     for kind in &kinds {
-        // The other steps of a sequence only set the stage.
+        // In a sequence, only the faults of the kind's own family count. The others prepare for them.
         let of_kind = plan.schedule.faults.iter().zip(&plan.kinds);
         let of_kind =
             of_kind.filter(|(fault, of)| *of == kind && Some(fault.fault.family()) == kind.family());

@@ -72,7 +72,7 @@ pub(crate) fn start_nemesis(
         (None, None) => return Ok(None),
     };
     nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;
-    let look = Arc::new(move |fault: &Fault, view: &mut View| {
+    let update_view = Arc::new(move |fault: &Fault, view: &mut View| {
         view.leaders = cluster.primaries();
         if let Fault::Partition(_) = fault {
             view.used_links = cluster.used_links();
@@ -88,5 +88,7 @@ pub(crate) fn start_nemesis(
                 if family == Family::Message { cluster.messages(node) } else { cluster.io_points(node) }
             }),
         );
-    Ok(Some(FaultDriver::new(nemesis, schedule, &file, view, look, clock, seed)?.with_io_points(points)))
+    Ok(Some(
+        FaultDriver::new(nemesis, schedule, &file, view, update_view, clock, seed)?.with_io_points(points),
+    ))
 }

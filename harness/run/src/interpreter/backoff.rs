@@ -12,11 +12,16 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+/// The first wait while a node is down. It is short, so that a single error costs few operations.
 const INITIAL_WAIT: Duration = Duration::from_millis(10);
+/// The longest wait while a node is down. A longer one records fewer failed attempts, but notices the
+/// recovery later.
 const MAX_WAIT: Duration = Duration::from_millis(500);
+/// The longest pause while a node is overloaded. A longer one sheds more load, but leaves longer gaps in the
+/// history.
 const MAX_REST: Duration = Duration::from_secs(4);
 
-/// Notified of each answer of one node. The value counts the slow ones.
+/// A channel that is notified whenever one node replies to a client. Its value counts the slow replies.
 pub(super) type Answers = watch::Sender<u64>;
 
 /// How an operation ended.
@@ -31,7 +36,7 @@ pub(super) struct Attempt {
 pub(super) struct Backoff {
     answers: Answers,
     seen: watch::Receiver<u64>,
-    /// The least time from one attempt to the next while the node is down.
+    /// The minimum time from one attempt to the next while the node is down.
     wait: Duration,
     rest: Duration,
     /// The node's number of slow answers when this client last got a quick one.

@@ -23,8 +23,6 @@
 //!
 //! The nemesis is also a worker, with a [`NemesisDriver`] instead of a client. Its operations are recorded as pairs of
 //! `info` events. If it panics or hangs, the run fails, because the active faults are no longer known.
-//!
-//! See `OPTIMIZATIONS.md` in this directory for performance notes.
 
 mod backoff;
 mod catch;
@@ -139,6 +137,8 @@ struct WorkerHandle {
     task: JoinHandle<()>,
 }
 
+/// Maximum number of reports received at once, to spread the cost of a wake-up. Its effect was not measured
+/// separately.
 const BATCH: usize = 64;
 
 impl Interpreter {

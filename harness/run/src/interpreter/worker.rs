@@ -14,9 +14,13 @@ use super::backoff::{Answers, Attempt, Backoff};
 use super::catch::{catch, drop_quietly};
 use super::{Components, InterpreterConfig};
 
-/// Extra time for a client to return after the operation timeout. The worker then abandons the client.
+/// Extra time for a client to return after the operation timeout. The worker then abandons the client. It
+/// lets a client report its own timeout first, but delays the replacement of one that hangs.
 const GRACE_PERIOD: Duration = Duration::from_millis(250);
+/// Time to open a client. It is short, because the thread is blocked meanwhile, and its next operation tries
+/// again.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time to close a client. It is short, because a client that hangs can simply be dropped.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Keeps a generator that retries a skipped operation from spinning.
 const SKIP_DELAY: Duration = Duration::from_millis(1);

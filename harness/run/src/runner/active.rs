@@ -17,7 +17,7 @@ use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
 use labrys_workloads::{Workload, WorkloadOptions};
 use tokio::task::JoinHandle;
 
-use super::fail_fast::{Referee, await_violation};
+use super::fail_fast::{StopCheck, await_violation};
 use super::hosts::HostWatch;
 use crate::config::{InboundCut, Sweep, TestConfig, TestbedKind};
 use crate::deployment::Deployment;
@@ -41,16 +41,18 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The function that `register` replaces by writes if the clients lack it.
 pub(super) const COMPARE_AND_SET: &str = "cas";
 
+/// How often observations are written to the history. It matches the interval at which the watcher makes
+/// them.
 const OBSERVE_EVERY: Duration = Duration::from_millis(100);
 
-/// What is decided before the first node starts.
+/// The inputs of a run, which are fixed before the first node starts.
 #[derive(Clone, Copy)]
 pub(super) struct Test<'a> {
     pub config: &'a TestConfig,
     pub workload: &'a Source,
     pub plan: &'a Plan,
     pub directory: &'a RunDirectory,
-    pub referee: Option<&'a Referee>,
+    pub stop_check: Option<&'a StopCheck>,
 }
 
 /// The components of a running test.
@@ -69,7 +71,7 @@ pub(super) struct ActiveRun {
     pub faults: Option<FaultDriver>,
     commands: Option<Arc<Commands>>,
     hosts: Option<Arc<HostWatch>>,
-    /// What the replicas had before the first operation.
+    /// The replicas' digests before the first operation.
     pub first_digests: Vec<String>,
 }
 
@@ -135,16 +137,16 @@ impl ActiveRun {
         };
         let (cluster, disks) = (Arc::clone(&deployment.cluster), Arc::clone(&deployment.cluster));
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
-        // In a sweep, the executions decide when the faults come.
+        // A sweep injects its faults itself, one for each execution of the tests.
         let timed = if config.sweep == Sweep::OFF { schedule } else { &Schedule::default() };
         let steps = PlannedFaults::new(timed, ends_ms, Arc::new(move || cluster.signals()))
             // Preserving the spacing can skip faults, which is acceptable only for planned ones.
             .preserve_spacing(config.faults.0.is_empty())
             .closing_at(plan.closing_ms)
             .waiting_for_points(Box::new(move |fault| disks.has_fired(fault)))
-            .noting(faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default())
+            .with_due_times(faults.as_ref().map(|driver| driver.due_times.clone()).unwrap_or_default())
             .within(OutageBudget::of(config))
-            .asking(is_supervised.then_some(kept_faults));
+            .with_kept_faults(is_supervised.then_some(kept_faults));
         let generator = match workload {
             Source::BuiltIn(entry) => entry.reading_after_restarts(
                 generator,
@@ -181,10 +183,11 @@ impl ActiveRun {
         let Test { config, .. } = test;
         let recorder = Arc::clone(&self.recorder);
         let violation = async {
-            match test.referee {
-                // A sweep judges each of its points by itself.
-                Some(referee) if config.sweep == Sweep::OFF => {
-                    await_violation(referee, cluster, &recorder, config.capabilities().has_virtual_time).await
+            match test.stop_check {
+                // A sweep already checks the system after each of its points.
+                Some(stop_check) if config.sweep == Sweep::OFF => {
+                    await_violation(stop_check, cluster, &recorder, config.capabilities().has_virtual_time)
+                        .await
                 }
                 Some(_) | None => std::future::pending().await,
             }
@@ -198,11 +201,11 @@ impl ActiveRun {
                 found?;
                 stop.request();
                 clients.await?;
-                let what = "stopped after a violation. To go on, add --fail-fast=false".to_owned();
+                let what = "stopped after a violation. To continue, add --fail-fast=false".to_owned();
                 recorder.record(Observation::StoppedEarly { what }.draft())?;
             }
         }
-        // The timeout for the recovery was chosen for the usual speed.
+        // Remove the added latency, which `--recovery-timeout` does not allow for.
         set_latency(config, Duration::ZERO, Duration::ZERO)
     }
 
@@ -242,7 +245,7 @@ impl ActiveRun {
     pub fn record_interrupt(&self, ran_for: Duration, time_limit: Duration) -> Result<Option<String>> {
         let Some(interrupted) = interrupt::received() else { return Ok(None) };
         let (seconds, limit) = (ran_for.as_secs_f64(), humantime::format_duration(time_limit));
-        // The supervisor passes on every signal as SIGTERM.
+        // The simulator passes on every signal as SIGTERM.
         let interrupted =
             if control::is_inside() { "interrupted".to_owned() } else { interrupted.to_string() };
         let reason = format!("{interrupted} after {seconds:.1} s of {limit}");
@@ -308,8 +311,8 @@ impl ActiveRun {
         Ok((has_recovered, nemesis_error))
     }
 
-    /// Runs the workload again, and returns whether the system serves. It may do so without a node that has crashed for good, and that
-    /// crash must not hide what the others have lost.
+    /// Runs the workload again after the faults, and returns whether the system serves clients. This is tried
+    /// even if a node stays down, so that its crash does not hide data loss on the others.
     pub async fn run_again(&mut self, has_recovered: bool, cluster: &Cluster, stop: &Stop) -> Result<bool> {
         if !has_recovered && !cluster.is_half_alive().await? {
             return Ok(false);
@@ -359,7 +362,8 @@ impl ActiveRun {
         Ok(())
     }
 
-    /// Records whether a process of an attached cluster has exited. Its status is not known, so a crash cannot be told from an operator.
+    /// Records whether a process of an attached cluster has exited. Its status is not known, so a crash
+    /// cannot be distinguished from a stop by an operator.
     pub fn record_external_exits(&self, deployment: &Deployment) -> Result<()> {
         let Some(machines) = &deployment.testbed.machines else { return Ok(()) };
         // This also waits until it is known whether each machine is still there.
@@ -376,7 +380,8 @@ impl ActiveRun {
         self.record(Observation::finding(NO_CRASHES.name(), Validity::Unknown, &reason))
     }
 
-    /// Closes the history of a run that `error` has ended, with whatever the remaining nodes can still tell.
+    /// Closes the history of a run that `error` has ended, after recording the observations of the nodes that
+    /// are still reachable.
     pub async fn abandon(&mut self, cluster: &Cluster, error: &anyhow::Error) -> Result<()> {
         if let Some((observer, _)) = self.observer.take() {
             observer.abort();
@@ -440,7 +445,7 @@ fn set_latency(config: &TestConfig, link: Duration, sync: Duration) -> Result<()
 
 /// Returns a function that tells whether an event is the end of a fault that has restarted all nodes.
 fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) -> bool + use<> {
-    // The list of a run's faults names the nodes.
+    // A recorded fault list names each node instead of `all`.
     let is_all = |target: &Target| {
         nodes.len() == 1
             || *target == Target::All
@@ -453,7 +458,8 @@ fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) 
     move |event| step_of(&event.value).is_some_and(|step| ends.contains(&step))
 }
 
-/// Separates a wait that the system has failed, whose inner error says what is missing, from other errors.
+/// Converts the result of a wait: an unhealthy system becomes `Ok(Err(reason))`, and any other error stays an
+/// error.
 fn readiness(waited: Result<()>) -> Result<Readiness> {
     match waited {
         // Keep only the first line of the error. The rest quotes the node's log, which the exit event already contains.

@@ -1,4 +1,4 @@
-//! A run of a lone command. It has no nodes to start or watch, and no faults to recover from.
+//! Runs a command without a system. There are no nodes to start or watch, and no faults to recover from.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::interpreter::Stop;
 use crate::under_test::Cluster;
 use crate::workload::Commands;
 
-/// Runs the command, or those of a template, and completes the history. `cluster` only lends them a machine and a directory.
+/// Runs the command, or those of a template, and completes the history. `cluster` only provides their host
+/// and directory.
 pub(super) async fn record(cluster: &Arc<Cluster>, test: Test<'_>, stop: &Stop) -> Result<Recorded> {
     let mut recorded = Recorded::default();
     cluster.publish_host_names()?;

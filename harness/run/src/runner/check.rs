@@ -22,9 +22,9 @@ use crate::verdict::check_within_limits;
 pub struct RunOutcome {
     /// The verdict, also stored in the run directory.
     pub verdict: Verdict,
-    /// The signal that has stopped the run before its time limit, in words.
+    /// A message that names the signal that stopped the run early, if one did.
     pub stopped_early: Option<String>,
-    /// Problems that do not affect the verdict, such as a failed teardown.
+    /// Errors that do not affect the verdict, such as a failed teardown.
     pub warnings: Vec<String>,
 }
 

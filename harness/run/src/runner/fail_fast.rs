@@ -9,16 +9,22 @@ use labrys_history::Recorder;
 
 use crate::under_test::{Cluster, LogScans};
 
-/// Reads the history so far, and returns whether the run should stop. It may block until its argument is set.
-pub type Referee = Arc<dyn Fn(&AtomicBool) -> bool + Send + Sync>;
+/// A callback that checks the history so far, and returns whether the run should stop. It may block, but
+/// should return once its argument, a cancellation flag, is set.
+pub type StopCheck = Arc<dyn Fn(&AtomicBool) -> bool + Send + Sync>;
 
+/// The minimum pause between two checks. A shorter one stops sooner after a violation, but reads the history
+/// more often.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 
-/// In real time, a pause is so many times as long as the last check, which then takes little CPU time from the nodes.
+/// In real time, the pause is this multiple of the last check's duration, so that checking takes less than a
+/// tenth of a core from the nodes.
 const PAUSE_PER_CHECK: u32 = 10;
 
-/// In virtual time, a pause is this part of the run so far. All checks together then cost at most so many times as much as the last.
-const PARTS_OF_THE_RUN: u32 = 6;
+/// In virtual time, the pause is the elapsed time divided by this. The checked histories then grow
+/// geometrically, and their total length stays proportional to the last. A larger value stops sooner after a
+/// violation, but checks more often.
+const VIRTUAL_PAUSE_DIVISOR: u32 = 6;
 
 struct CancelOnDrop(Arc<AtomicBool>);
 
@@ -28,9 +34,9 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Returns once the referee wants to stop the run.
+/// Calls `stop_check` periodically, and returns once it says that the run should stop.
 pub(super) async fn await_violation(
-    referee: &Referee,
+    stop_check: &StopCheck,
     cluster: &Cluster,
     recorder: &Recorder,
     has_virtual_time: bool,
@@ -41,16 +47,16 @@ pub(super) async fn await_violation(
     loop {
         tokio::time::sleep(pause).await;
         let began = Instant::now();
-        for observation in cluster.reported_failures(&mut scans).await {
+        for observation in cluster.reported_violations(&mut scans).await {
             recorder.record(observation.draft())?;
         }
         recorder.flush();
-        let (referee, is_cancelled) = (Arc::clone(referee), Arc::clone(&cancellation.0));
-        if tokio::task::spawn_blocking(move || referee(&is_cancelled)).await? {
+        let (stop_check, is_cancelled) = (Arc::clone(stop_check), Arc::clone(&cancellation.0));
+        if tokio::task::spawn_blocking(move || stop_check(&is_cancelled)).await? {
             return Ok(());
         }
         pause = MIN_PAUSE.max(if has_virtual_time {
-            started.elapsed() / PARTS_OF_THE_RUN
+            started.elapsed() / VIRTUAL_PAUSE_DIVISOR
         } else {
             began.elapsed() * PAUSE_PER_CHECK
         });

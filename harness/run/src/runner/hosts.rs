@@ -8,15 +8,16 @@ use anyhow::Result;
 use labrys_checker::observer::Observation;
 use labrys_history::Recorder;
 use labrys_testbed::SshTestbed;
-use labrys_testbed::agent::Absence;
+use labrys_testbed::agent::MachineOutage;
 use labrys_testbed::process::lock;
 
 use crate::interpreter::Stop;
 
+/// Bounds how long a run goes on after a machine is known to be lost.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct HostWatch {
-    absences: Box<dyn Fn() -> Vec<Absence> + Send + Sync>,
+    outages: Box<dyn Fn() -> Vec<MachineOutage> + Send + Sync>,
     recorded: Mutex<BTreeSet<(String, Instant, bool)>>,
     recorder: Arc<Recorder>,
     stop: Stop,
@@ -26,8 +27,8 @@ impl HostWatch {
     /// Watches until it is dropped. An attached cluster may have no agents.
     pub fn start(machines: Option<&SshTestbed>, recorder: Arc<Recorder>, stop: Stop) -> Arc<HostWatch> {
         let watch = Arc::new(HostWatch {
-            absences: match machines {
-                Some(machines) => Box::new(machines.absences()),
+            outages: match machines {
+                Some(machines) => Box::new(machines.outages()),
                 None => Box::new(labrys_testbed::broken_tunnels),
             },
             recorded: Mutex::default(),
@@ -36,7 +37,7 @@ impl HostWatch {
         });
         let weak = Arc::downgrade(&watch);
         tokio::spawn(async move {
-            // The clients report a history that cannot be written.
+            // Ignore a write error here: the clients get the same error, and report it.
             while weak.upgrade().is_some_and(|watch| watch.record().is_ok()) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -44,10 +45,10 @@ impl HostWatch {
         watch
     }
 
-    /// Records the absences that are new.
+    /// Records the outages that are new.
     pub fn record(&self) -> Result<()> {
         let mut recorded = lock(&self.recorded);
-        for Absence { node, since, reason, is_final } in (self.absences)() {
+        for MachineOutage { node, since, reason, is_final } in (self.outages)() {
             if is_final {
                 self.stop.request();
             }

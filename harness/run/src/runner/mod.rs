@@ -28,7 +28,7 @@ use tokio::sync::watch;
 use self::active::{ActiveRun, COMPARE_AND_SET, Test};
 use self::check::conclude;
 pub use self::check::{Recorded, RunOutcome, check_later};
-pub use self::fail_fast::Referee;
+pub use self::fail_fast::StopCheck;
 use crate::config::{ClockControl, TestConfig, TestbedKind};
 use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
 use crate::error::ErrorKind;
@@ -44,14 +44,15 @@ use crate::workload::{Commands, Source};
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "there is one for each run")]
 pub enum Ran {
-    /// To its verdict.
+    /// The run has a verdict.
     Checked(RunOutcome),
-    /// Under the supervisor, time is virtual and no limit on the check would hold. Call [`check_later`] outside.
+    /// The run was simulated, and the checker's time limit would not work in virtual time. Call
+    /// [`check_later`] outside the simulator.
     Unchecked(Recorded),
 }
 
 impl Ran {
-    /// Returns the problems that do not affect the verdict.
+    /// Returns the errors that do not affect the verdict.
     pub fn warnings(&mut self) -> &mut Vec<String> {
         match self {
             Ran::Checked(RunOutcome { warnings, .. }) | Ran::Unchecked(Recorded { warnings, .. }) => warnings,
@@ -62,6 +63,7 @@ impl Ran {
 const SLOW_CLIENTS_WARNING: &str = "not all client programs replied within --recovery-timeout, so the first operations may fail. \
     Read nodes/clients.log, raise --recovery-timeout, or lower --concurrency";
 
+/// How often the progress is updated. It must divide one second, the window over which the rate is computed.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 
 /// Runs one test. An [interrupt] stops the clients early; the run is still checked, but cannot be valid. Only the testbed of network
@@ -71,10 +73,10 @@ pub async fn run(
     system: &System,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
-    referee: Option<&Referee>,
+    stop_check: Option<&StopCheck>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
-    let result = run_unmasked(config, system, namespaces, directory, referee, progress).await;
+    let result = run_unmasked(config, system, namespaces, directory, stop_check, progress).await;
     let package = python_directory(&directory.internal());
     if package.exists()
         && let Err(error) = std::fs::remove_dir_all(&package)
@@ -97,7 +99,7 @@ async fn run_unmasked(
     system: &System,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
-    referee: Option<&Referee>,
+    stop_check: Option<&StopCheck>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
     tracing::info!("{}", Phase::SettingUp);
@@ -122,13 +124,13 @@ async fn run_unmasked(
     }
     let stop = Stop::new();
     let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
-    let test = Test { config, workload: &workload, plan: &plan, directory, referee };
+    let test = Test { config, workload: &workload, plan: &plan, directory, stop_check };
     let result = run_on(&mut deployment, test, checkers, progress, &stop).await;
     watcher.abort();
     let was_valid = result
         .as_ref()
         .is_ok_and(|ran| matches!(ran, Ran::Checked(outcome) if outcome.verdict.validity == Validity::Valid));
-    let result = tokio::task::block_in_place(|| excuse(&deployment, result));
+    let result = tokio::task::block_in_place(|| attribute_to_lost_host(&deployment, result));
     let problems = tokio::task::block_in_place(|| deployment.testbed.tear_down(was_valid));
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
     let mut ran = result?;
@@ -136,19 +138,20 @@ async fn run_unmasked(
     Ok(ran)
 }
 
-/// Names a machine that has been missing as the cause of an error, or of an unknown verdict.
-fn excuse(deployment: &Deployment, result: Result<Ran>) -> Result<Ran> {
-    /// A machine that came back before this explains nothing. A series would repeat the run, and so forget a system that hangs.
+/// If a machine was unreachable, reports that as the cause of an error or of an unknown verdict.
+fn attribute_to_lost_host(deployment: &Deployment, result: Result<Ran>) -> Result<Ran> {
+    /// An older outage of a machine does not explain an unknown verdict. A series repeats the runs that it
+    /// blames on a machine, so too long a window would hide a system that hangs.
     const RECENT: Duration = Duration::from_secs(120);
-    let absences = deployment.testbed.machines.as_ref().map(|it| it.absences()()).unwrap_or_default();
+    let outages = deployment.testbed.machines.as_ref().map(|it| it.outages()()).unwrap_or_default();
     let is_explained = |verdict: &Verdict| {
-        // These may have found a bug, which another run of the seed need not show again.
+        // An unknown verdict from these checkers may indicate a bug, which repeating the seed could hide.
         let of_system = [NO_CRASHES.name(), RECOVERY.name(), COMMANDS_PASS.name(), Available::NAME];
-        let has_doubt = verdict
+        let may_be_bug = verdict
             .checks
             .iter()
             .any(|it| of_system.contains(&&*it.checker) && it.validity == Validity::Unknown);
-        absences.iter().any(|it| it.is_final || !has_doubt && it.since.elapsed() < RECENT)
+        outages.iter().any(|it| it.is_final || !may_be_bug && it.since.elapsed() < RECENT)
     };
     match result {
         Ok(Ran::Checked(outcome))
@@ -231,7 +234,7 @@ async fn begin(
 ) -> Result<ActiveRun> {
     let Test { config, plan, .. } = test;
     let mut warnings = unplanned_faults(plan);
-    // This may be why a node does not start.
+    // Show this warning now, because a missing file may keep a node from starting.
     progress.send_modify(|progress| progress.warnings.extend(deployment.upload_warning.take()));
     enter(progress, Phase::Starting);
     let starting = Instant::now();
@@ -324,7 +327,8 @@ async fn record(
     enter(Phase::FinalReads);
     let serves = active.run_again(has_recovered, &deployment.cluster, stop).await?;
     if serves {
-        // Some replicas catch up only with a new write. But an update of an old key could repair it.
+        // Compare the replicas after new writes, which some need in order to catch up, but before the updates
+        // of old keys, which could repair a divergence.
         if has_recovered && !stop.is_requested() {
             let leaves_data = labrys_workloads::entry(&config.workload)
                 .is_ok_and(|entry| entry.clients == labrys_workloads::register::NAME);

@@ -1,4 +1,4 @@
-//! Slow seeds: simulated runs with slow links or disks, and few operations.
+//! Gives some simulated runs slow links or disks, and a low rate of operations.
 
 use std::time::Duration;
 
@@ -8,20 +8,20 @@ use super::{Swarm, tables};
 use crate::config::{NO_WORKLOAD, TestOptions};
 
 impl Swarm<'_> {
-    /// Completes `options`, in which all else has been drawn.
+    /// Adds random latencies to `options`. Call it last, because they depend on the other options.
     pub(super) fn with_latencies(&self, mut options: TestOptions) -> TestOptions {
         let [links, disks] = self.pick("latency", tables::SLOW_LINKS_AND_DISKS);
         let are_slow = [links && options.nodes > Some(1), disks && self.description.has_data_directory()];
         if are_slow == [false; 2] || !self.may_be_slow(&options) {
             return options;
         }
-        let patience = options.failover_time.min(options.operation_timeout).expect("both have been drawn");
+        let timeout = options.failover_time.min(options.operation_timeout).expect("both have been drawn");
         let latencies = [&mut options.link_latency, &mut options.sync_latency];
-        for ((latency, is_slow), (parts, longest)) in
+        for ((latency, is_slow), (divisor, longest)) in
             latencies.into_iter().zip(are_slow).zip(tables::SLOW_LATENCIES)
         {
             if is_slow {
-                *latency = Some(Duration::from_millis((patience / parts).min(longest).as_millis() as u64));
+                *latency = Some(Duration::from_millis((timeout / divisor).min(longest).as_millis() as u64));
             }
         }
         if !options.rate.is_some_and(is_low) {
@@ -32,9 +32,10 @@ impl Swarm<'_> {
 
     fn may_be_slow(&self, options: &TestOptions) -> bool {
         let given = self.given;
-        // A description's rate says how much the system can take, but a user's is what they want to test.
+        // A description's rate is only a capacity, so it may be lowered. A rate that the user set must be
+        // kept.
         let has_free_rate = given.rate.is_none_or(is_low) || given.rate == self.description.defaults.rate;
-        // These were chosen for the usual speed.
+        // The user's limits on availability assume normal latencies.
         let has_limits = given.max_outage.or(given.max_recovery).is_some()
             || given.max_outage_percent.or(given.min_success_percent).is_some();
         // Commands have timeouts that we do not know, and a lease must be read often to see when it expires.
@@ -49,7 +50,7 @@ impl Swarm<'_> {
     }
 }
 
-/// A rate of 0 means no limit.
+/// Returns whether `rate` is low enough for a slow run. 0 means unlimited.
 fn is_low(rate: f64) -> bool {
     rate > 0.0 && rate <= tables::SLOW_RATE
 }

@@ -51,8 +51,9 @@ pub const DRAWN: &[&str] = &[
     "option",
 ];
 
-/// The number of consecutive seeds in a block: seeds 0 to 9, 10 to 19, and so on. Within a block, the values of most options occur in
-/// proportion to their probabilities (stratified sampling).
+/// The number of consecutive seeds in a block: seeds 0 to 9, 10 to 19, and so on. Within a block, the values
+/// of most options occur in proportion to their probabilities (stratified sampling). A larger block matches
+/// small probabilities better, but takes a longer series to complete.
 pub const SEEDS_PER_BLOCK: u64 = 10;
 
 /// Fault kinds that can compact old revisions. A watch that has not yet delivered those revisions then fails, and the verdict is unknown.
@@ -135,10 +136,10 @@ pub fn not_drawn(
 /// Returns a workload's relative weight among those of a system. A weight of 0 counts as 1 if the rotation has room for all workloads.
 fn weight_of(workload: &str, description: &Description) -> u32 {
     /// The longest rotation in which any ten consecutive runs include every workload of weight 2.
-    const LONGEST_ROTATION: u32 = 19;
+    const MAX_ROTATION: u32 = 19;
     let weight = |name: &str| labrys_workloads::entry(name).map_or(1, |entry| entry.weight);
     let rotation: u32 = description.workloads.iter().map(|name| weight(name).max(1)).sum();
-    weight(workload).max(u32::from(rotation <= LONGEST_ROTATION))
+    weight(workload).max(u32::from(rotation <= MAX_ROTATION))
 }
 
 /// Returns whether the user set the system option named in `option` (`NAME=VALUE`).
@@ -241,8 +242,9 @@ impl<'a> Swarm<'a> {
         }
     }
 
-    /// Returns the kinds that `draw` gives on a machine that lacks nothing, and the families of those that this one lacks. So a seed has
-    /// the same other faults everywhere. Only if none would be left does it draw among what is available.
+    /// Returns the fault kinds that `draw` picks on a machine that supports every family, and the families
+    /// among them that this machine lacks. A seed thus has the same remaining faults on every machine. If no
+    /// fault would remain, picks among the supported families instead.
     fn on_any_machine(&self, draw: impl Fn(&Swarm<'_>) -> Vec<String>) -> (Vec<String>, Vec<Family>) {
         let names = draw(&Swarm { machine: Machine { missing: &[], ..self.machine }, ..*self });
         let kinds: Vec<FaultKind> =
@@ -435,7 +437,8 @@ impl<'a> Swarm<'a> {
         if (has_leases || workload == Some(lock::NAME)) && !self.has_own_clock() {
             further.extend(tables::CLOCK_KINDS_FOR_TTLS.map(|name| (Family::Clock, name.to_owned())));
         }
-        // The other kinds go for leaders and the largest groups, and so may never hit a gateway or a coordinator.
+        // The other kinds target leaders and the largest groups, and so may never hit a gateway or a
+        // coordinator.
         if self.description.roles.len() > 1 {
             further.extend(self.description.roles.keys().map(|role| {
                 let family = self.pick(&format!("kind for {role}"), tables::KINDS_FOR_ROLES);

@@ -1,6 +1,7 @@
 //! The probabilities behind randomized options. To tune the defaults, change only these tables.
 //!
-//! In a table of pairs, the first number is the row's relative weight. `docs/results.md` has the measured yields.
+//! In a table of pairs, the first number is the row's relative weight. Raising it finds that row's bugs
+//! sooner, and those of the other rows later. `cargo xtask yardstick --vary` measures what each finds.
 
 use std::time::Duration;
 
@@ -18,16 +19,19 @@ pub const KEYS: &[(u32, usize)] = &[(1, 1), (4, 2), (3, 5)];
 /// every key, and a stale node is noticed.
 pub const THREADS_PER_KEY_AND_NODE: &[(u32, usize)] = &[(4, 2), (1, 4)];
 
-/// Least number of client threads per key, so that several of them write it at once.
+/// Minimum number of client threads per key, so that several of them write it at once.
 pub const MIN_THREADS_PER_KEY: usize = 6;
 
-/// Number of client threads that a run aims not to exceed if each is a program, per CPU core.
+/// Soft limit on the client programs per CPU core. More give more concurrency, but each is a process that
+/// competes with the nodes for CPU time.
 pub const PROGRAMS_PER_CORE: usize = 12;
 
-/// Numbers of operations on a key before a new key replaces it.
+/// Numbers of operations on a key before a new key replaces it. Few keep each key's history quick to check,
+/// and many let a key live through a fault.
 pub const OPS_PER_KEY: &[(u32, u64)] = &[(1, 50), (2, 200), (1, 500)];
 
-/// The same for a register, whose final read shows only the last write. With few operations, that is a good part of all writes.
+/// Like [`OPS_PER_KEY`], for registers. A final read verifies only the last write, so short-lived keys verify
+/// a larger share of the writes.
 pub const OPS_PER_REGISTER: &[(u32, u64)] = &[(4, 10), (2, 50), (3, 200), (1, 500)];
 
 /// Operations per key for the `lease` workload: enough to observe a lease until it expires.
@@ -43,46 +47,56 @@ pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (8, 1000.0)];
 /// Total operations per second in the simulator, where each operation costs CPU time.
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
 
-/// Whether the links and the disks of a simulated run are slow. The work in flight is the rate times the latency, and only the rate costs
-/// CPU time. Some bugs need a fast node.
+/// Whether the links and the disks of a simulated run are slow. The work in flight is the rate times the
+/// latency (Little's law), and only the rate costs CPU time, so latency is a cheap source of concurrency.
+/// Some runs stay fast, because some bugs need a fast node.
 pub const SLOW_LINKS_AND_DISKS: &[(u32, [bool; 2])] =
     &[(4, [false, false]), (2, [true, false]), (2, [false, true]), (2, [true, true])];
 
-/// The latencies of a slow link and a slow disk: so many fit into the failover time, and they are at most this long. A commit and an
-/// election then still take a small part of any timeout.
+/// The latencies of a slow link and a slow disk, each as a divisor and a maximum. The divisor applies to the
+/// failover time or the operation timeout, whichever is shorter, so that commits and elections stay well
+/// within both.
 pub const SLOW_LATENCIES: [(u32, Duration); 2] =
     [(40, Duration::from_millis(20)), (25, Duration::from_millis(60))];
 
-/// Total operations per second in a slow run.
+/// Total operations per second in a slow run. It can be low, and so cheap, because the latency keeps
+/// operations in flight.
 pub const SLOW_RATE: f64 = 30.0;
 
 /// A shorter run is never slow, because it would have too few operations.
 pub const MIN_SLOW_TIME_LIMIT: Duration = Duration::from_secs(5);
 
-/// Operation timeouts, in multiples of the failover time.
+/// Operation timeouts, in multiples of the failover time. Short ones keep clients active during a fault, and
+/// long ones see the replies that arrive after it.
 pub const OPERATION_TIMEOUTS: &[(u32, u32)] = &[(3, 1), (2, 3), (1, 10)];
 
-/// Minimum and maximum operation timeout.
+/// Minimum and maximum operation timeout. The minimum lets a healthy system reply, and the maximum limits how
+/// long a dead node blocks a client.
 pub const OPERATION_TIMEOUT_BOUNDS: (Duration, Duration) =
     (Duration::from_millis(200), Duration::from_secs(5));
 
-/// The failover time of a system whose description does not state one.
+/// The failover time of a system whose description does not state one. It equals the default of
+/// `--failover-time`.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
 /// The duration of a run with faults, in multiples of the failover time. With a factor of ten, most Redis runs had no failover.
 pub const TIME_LIMIT: u32 = 30;
 
-/// Minimum and maximum duration of a run with faults.
+/// Minimum and maximum duration of a run with faults. The maximum gives a slow system fewer failovers in each
+/// run, but more runs.
 pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
     (crate::config::DEFAULT_TIME_LIMIT, Duration::from_secs(180));
 
-/// How many kinds a run takes from each chosen row of [`KINDS`].
+/// How many kinds a run takes from each chosen row of [`KINDS`]. More kinds give more combinations, but fewer
+/// faults of each kind.
 pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 
-/// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
+/// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a
+/// leader. Without a limit, the default cluster had no majority for about 60% of a run, in which most
+/// operations only waited.
 pub const OUTAGE_BUDGET: u8 = 30;
 
-/// The same for a service, which is down whenever its database is.
+/// Like [`OUTAGE_BUDGET`], for a service. It is higher, because a service is down whenever its database is.
 pub const SERVICE_OUTAGE_BUDGET: u8 = 50;
 
 /// Liveness checks. Many settings of the system options rule out the `leader` check, so it has a higher weight to compensate. The
@@ -100,12 +114,14 @@ pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 /// Clock faults for every run of `lease` or `lock` under libfaketime. They expose a TTL that is measured by the wall clock.
 pub const CLOCK_KINDS_FOR_TTLS: [&str; 2] = ["clock-jump", "clock-jump-back"];
 
-/// How a simulated run steps wall clocks. Half do not, so that a system which fails at every step still shows its other bugs.
-/// The final step follows the final restart, as when NTP corrects a machine that has just booted.
+/// How a simulated run steps wall clocks. Half do not, so that a system with a violation at every clock step
+/// still shows its other bugs. The final step follows the final restart, as when NTP corrects a machine that
+/// has just booted.
 pub const CLOCK_STEPS: &[(u32, &[&str])] =
     &[(2, &["clock-step"]), (3, &["clock-jump-far-back", "final-clock-jump-far-back:all"]), (5, &[])];
 
-/// The same for a service, unless it only stores registers. A job queue rightly waits for the time of day at which a job is due, so its clocks are set right again.
+/// Like [`CLOCK_STEPS`], for a service whose workload is not `register`. Every step is undone: after a
+/// permanent step back, a correct job queue would keep waiting for its jobs to become due.
 pub const SERVICE_CLOCK_STEPS: &[(u32, &[&str])] = &[(1, &["clock-step"]), (1, &[])];
 
 /// Whether a run of a single node has only [`POINT_KINDS`]. Every fault stops such a system, so other runs reach one point at most.
@@ -128,22 +144,25 @@ pub const ONLY_EPISODES: [&[(u32, bool)]; 2] = [&[(2, true), (8, false)], &[(4, 
 pub const FINAL_DAMAGE: &[(u32, &str)] =
     &[(4, "final-disk-full:all"), (4, "final-disk-errors:all"), (2, "final-power-cut-syncing")];
 
-/// After these, only what the nodes have stored is left.
+/// The restarts that end an episode. They hit all nodes, so that only stored data survives.
 pub const FINAL_RESTARTS: &[(u32, &str)] = &[(9, "final-power-cut-plain:all"), (1, "final-kill:all")];
 
-/// The faults of which a run aims one at each role.
+/// Fault families that target a single role. A run picks one for each role.
 pub const KINDS_FOR_ROLES: &[(u32, Family)] = &[(2, Family::Kill), (1, Family::Pause)];
 
 /// The faults at messages in a simulated system with several roles. A cut costs no restart, so there are many.
 pub const MESSAGE_KINDS: [&str; 3] = ["message-cut=300ms", "message-kill=2s", "message-stall=3s"];
 
-/// Whether a run of a service has only those, and whether a run of any other system has them at all.
+/// Whether a run of a service has only [`MESSAGE_KINDS`], and whether a run of any other system includes
+/// them.
 pub const FAVOURS_MESSAGES: &[(u32, bool)] = &[(1, true), (1, false)];
 
-/// Operations per second of a service. One operation makes work for several roles, and its faults are aimed.
+/// Operations per second of a service. They are low, because one operation makes work for several roles, and
+/// faults that wait for a message need no high rate to hit one.
 pub const SERVICE_RATES: &[(u32, f64)] = &[(2, 10.0), (1, 20.0)];
 
-/// Client threads of a service.
+/// Client threads of a service. A few suffice for requests to overlap, and each further client costs a
+/// process.
 pub const SERVICE_THREADS: usize = 4;
 
 /// Fault families that every system must tolerate. A description can add more.
@@ -152,10 +171,12 @@ pub const UNIVERSAL_FAMILIES: &[Family] = &[Family::Partition, Family::Pause, Fa
 /// A row of fault kinds: the family that a system must tolerate, the probability in percent that a run includes the row, and weighted kinds.
 pub type Kinds = (Family, u32, &'static [(u32, &'static str)]);
 
-/// Whether the only fault of a run is one that outlasts any lease or session. Any sequence would cut it short.
+/// Whether a run's only fault is a partition long enough to outlast leases and sessions. It must be alone,
+/// because a sequence of other faults would cut it short.
 pub const ONLY_A_LONG_PARTITION: &[(u32, bool)] = &[(9, false), (1, true)];
 
-/// Further rows of the same families: faults that are aimed at a moment, or whose damage is then exposed.
+/// Rows in addition to [`KINDS`]: precisely timed faults, and sequences that first damage a node and then
+/// expose the damage to clients.
 pub const FURTHER_KINDS: &[Kinds] = &[
     // A system that tolerates kills tolerates them at any moment.
     (Family::Kill, 60, &[(1, "disk-point-kill:all")]),

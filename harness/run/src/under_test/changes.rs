@@ -1,4 +1,5 @@
-//! [`Changes`]: lets the tasks that poll a simulated node sleep while it is idle. There each call of theirs costs real time.
+//! [`Changes`]: lets the tasks that poll a simulated node sleep while it is idle. In the simulator, every
+//! poll costs real time.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -6,16 +7,18 @@ use std::time::Duration;
 use labrys_simulator::control;
 use tokio::sync::watch;
 
-/// Tells when one node has run, or lost a process.
+/// Signals that a node has run, or that one of its processes has exited.
 #[derive(Clone)]
 pub(super) struct Changes {
-    /// The supervisor's last two counts. Each change is thus told twice, since Labrys may note a start only after the exit.
+    /// The last two values of the simulator's change counter. Keeping two signals each change twice, because
+    /// the harness may record the start of a process only after its exit.
     counts: watch::Receiver<[u64; 2]>,
     interval: Duration,
 }
 
 impl Changes {
-    /// Returns the changes of each machine, and the task that asks for them. Outside the simulator that ends at once.
+    /// Returns a `Changes` for each machine, and the task that polls the simulator for them. Outside the
+    /// simulator, the task ends at once.
     pub fn of(machines: Vec<IpAddr>, interval: Duration) -> (Vec<Changes>, impl Future<Output = ()>) {
         let senders = Vec::from_iter(machines.iter().map(|_| watch::Sender::new([0; 2])));
         let changes = senders.iter().map(|sender| Changes { counts: sender.subscribe(), interval }).collect();
@@ -32,7 +35,7 @@ impl Changes {
         (changes, task)
     }
 
-    /// Waits for the next change. Where changes are not known, waits for the interval.
+    /// Waits for the next change. Outside the simulator, waits for the interval.
     pub async fn next(&mut self) {
         if self.counts.changed().await.is_err() {
             tokio::time::sleep(self.interval).await;

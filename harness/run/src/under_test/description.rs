@@ -62,7 +62,7 @@ pub struct Description {
     /// the roles of a lower `order` are up, and before the others start.
     #[serde(default)]
     pub jobs: BTreeMap<String, Role>,
-    /// When a node that exits by itself is started again. Such an exit is no failure while a fault explains it.
+    /// When a node that exits by itself is started again. Such an exit is not a violation while a fault explains it.
     #[serde(default)]
     pub restart: RestartPolicy,
     /// The clients: a built-in protocol, or the command of a program.
@@ -149,7 +149,7 @@ pub struct Description {
     /// The program that an upgrade fault switches a node to. With `--system NAME@VERSION`, the default is the normally installed program.
     /// If the description has an `image`, this is an image too.
     pub upgrade_to: Option<String>,
-    /// Patterns that say which lines in the nodes' logs are failures.
+    /// Patterns that say which lines in the nodes' logs are violations.
     #[serde(default)]
     pub logs: LogPatterns,
     /// States that a good test reaches, by name. A series counts them, and faults can wait for them.
@@ -318,7 +318,7 @@ pub(super) fn comma() -> String {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Exits {
-    /// Codes that indicate an environment problem, each with its explanation.
+    /// Codes that indicate an error in the environment, each with its explanation.
     pub environment: BTreeMap<String, String>,
     /// Codes with which a node may exit after a disk error. Any, unless the built-in protocol restricts them.
     #[serde(skip)]
@@ -333,7 +333,7 @@ pub struct Exits {
 }
 
 impl Exits {
-    /// Returns the explanation if this code indicates an environment problem.
+    /// Returns the explanation if this code indicates that the environment is to blame.
     pub fn environment_cause(&self, code: i32) -> Option<&str> {
         self.environment.get(&code.to_string()).map(String::as_str)
     }
@@ -533,7 +533,7 @@ impl Description {
     }
 
     /// Returns the commands among `ready`, `leads` and `digest`.
-    pub(super) fn asking_commands(&self) -> impl Iterator<Item = &Vec<String>> {
+    pub(super) fn health_commands(&self) -> impl Iterator<Item = &Vec<String>> {
         self.ready.iter().chain(&self.leads).filter_map(Question::command).chain(&self.digest)
     }
 
@@ -572,7 +572,7 @@ impl Description {
 
     /// Returns whether anything that runs on a node has this variable.
     pub(super) fn mentions(&self, variable: &str) -> bool {
-        let single = self.asking_commands().chain([&self.start]);
+        let single = self.health_commands().chain([&self.start]);
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
         let additions = self.clock_arguments.iter().flatten();
         let mut words =

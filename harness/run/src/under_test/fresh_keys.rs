@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use labrys_history::Value;
 use labrys_seed::Seed;
-use labrys_workloads::transactions::{self, Step};
+use labrys_workloads::transactions::{self, TransactionStep};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 
 /// Keys must stay below 2^53, because many languages parse JSON integers as doubles.
@@ -57,8 +57,8 @@ fn shifted(key: &Value, by: i64) -> Value {
 }
 
 /// Adds `by` to every key of a transaction.
-fn shift_keys(steps: Vec<Step>, by: i64) -> Vec<Step> {
-    steps.into_iter().map(|step| Step { key: shifted(&step.key, by), ..step }).collect()
+fn shift_keys(steps: Vec<TransactionStep>, by: i64) -> Vec<TransactionStep> {
+    steps.into_iter().map(|step| TransactionStep { key: shifted(&step.key, by), ..step }).collect()
 }
 
 #[async_trait]
@@ -117,9 +117,9 @@ mod tests {
         let (map, key) = (InMemory::new(Breakage::None), Value::Int(3));
         let clients = FreshKeys::over(Arc::new(map.clone()), Seed(1));
         let mut client = clients.open(0, 0).await.expect("a client");
-        let write = Step { action: Action::Write, key: key.clone(), value: Value::Int(7) };
-        let op = transactions::transaction(&[write.clone(), Step::read(key.clone())]);
-        let read = Step { value: Value::Int(7), ..Step::read(key.clone()) };
+        let write = TransactionStep { action: Action::Write, key: key.clone(), value: Value::Int(7) };
+        let op = transactions::transaction(&[write.clone(), TransactionStep::read(key.clone())]);
+        let read = TransactionStep { value: Value::Int(7), ..TransactionStep::read(key.clone()) };
         let expected = Outcome::Ok(transactions::value_of(&[write, read]));
         assert_eq!(client.invoke(&op, Duration::from_secs(10)).await, expected);
         assert_eq!(map.get(Some(&key)), Value::Nil);

@@ -173,7 +173,7 @@ impl ImageNode {
 impl Description {
     /// Returns whether anything that runs in the image refers to the description's directory. Only then may the image read it.
     fn shares_own_files_with_image(&self) -> bool {
-        let commands = self.asking_commands().chain(&self.prepare).chain(&self.form_cluster);
+        let commands = self.health_commands().chain(&self.prepare).chain(&self.form_cluster);
         let inside = commands.filter(|line| line.first().is_some_and(|program| program == "{exec}"));
         let lines = inside.chain([&self.start]).chain(&self.container.entrypoint);
         lines

@@ -46,12 +46,13 @@ use crate::config::{ClockControl, ConfigError, InboundCut, NO_WORKLOAD, TestConf
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub(crate) use cluster::{
-    Executed, Execution, LogScans, Place, Replies, is_pytest, python_directory, starts_tests_of_node,
+    CommandDirectory, Executed, Execution, LogScans, Replies, is_pytest, python_directory,
+    starts_tests_of_node,
 };
 pub use description::{Choice, ClientKind, Description, Exits, List, SystemOption, Versions};
 pub use image::ContainerOptions;
 pub use labrys_checker::observer::Observation;
-pub use oracles::{CLIENT_ASSERTIONS, LogPatterns, first_failed_assertion, first_reported_failure};
+pub use oracles::{CLIENT_ASSERTIONS, LogPatterns, first_failed_assertion, first_reported_violation};
 pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::{find_other_version, not_found};
 pub use program::{find_program, find_programs, is_our_own};
@@ -181,7 +182,7 @@ impl System {
         }
         if !config.defect.is_empty() && !self.protocol.as_ref().is_some_and(|protocol| protocol.has_defects())
         {
-            return Err(invalid("--defect", format!("`{}` has no bugs to enable", self.name)));
+            return Err(invalid("--defect", format!("`{}` has no defects to enable", self.name)));
         }
         self.check_triggers(config).map_err(|problem| invalid("--faults", problem))?;
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))

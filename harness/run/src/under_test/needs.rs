@@ -28,8 +28,8 @@ impl System {
         if is_our_own(name) || is_among_files(name) { find_program(self) } else { Ok(name.into()) }
     }
 
-    /// Returns the readable files on this machine that a run evidently tests: the programs, the files that the description or the options
-    /// name, and the others of the same type beside those, which they may import.
+    /// Returns the local files that a run probably tests: the programs, the files that the description or the
+    /// options name, and the source files in the same language and directory, which those may import.
     pub fn files_under_test(&self, config: &TestConfig) -> BTreeSet<PathBuf> {
         let words = self
             .text
@@ -84,7 +84,8 @@ impl System {
 
     fn needs_of(&self, member: &Member) -> Needs {
         let role = &member.description;
-        // If no command names one of `needs`, some script uses it. It is then enough that either side has it.
+        // A program in `needs` that no command names is used by some script, which may run here or on the
+        // nodes. Require it on the nodes only if this machine lacks it.
         let roles = self.description.of_each_role();
         let is_unnamed =
             |name: &str| !self.is_run_by_clients(name) && !roles.iter().any(|it| it.mentions(name));

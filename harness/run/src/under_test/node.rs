@@ -233,7 +233,8 @@ pub(super) fn daemon_spec(
     let path = path.map(|path| ("PATH".to_owned(), format!("{directories}:{path}")));
     let mut env: Vec<_> = path.into_iter().chain(environment(description, directory, variables)).collect();
     if description.image.is_some() {
-        // The launcher sets them once it is inside. Outside, `LD_PRELOAD` and its like would name files of this machine.
+        // The launcher sets the variables after it has entered the image. Before that, `LD_PRELOAD` and the
+        // like would refer to files of this machine.
         labrys_sanitize::secrets::register_url_passwords(&format!("{:?}", std::mem::take(&mut env)));
     }
     let mut commands: Option<Commands> =

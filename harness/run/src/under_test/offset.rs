@@ -8,7 +8,8 @@ use std::time::Instant;
 /// The smallest change of the offset that is reported at once. A smaller one may be due to response latency.
 const MIN_CHANGE_US: i64 = 5_000;
 
-/// Number of readings after which the offset is reported again, even if it has not changed.
+/// Number of readings after which the offset is reported again, even if it has not changed. At the watcher's
+/// polling interval, that is once a second.
 const REPORT_EVERY: u32 = 10;
 
 /// Tracks the clock of one node.

@@ -1,13 +1,15 @@
-//! Oracles beyond the history: failures that a node reports in its log or through an Antithesis SDK, and the states that it reached.
+//! Oracles beyond the history: violations that a node reports in its log or through an Antithesis SDK, and
+//! the states that it reached.
 //!
-//! The SDKs write JSON Lines to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. Each assertion is logged when it is registered, when it
-//! first passes and when it first fails. All functions here are pure, and linear in the length of their text.
+//! The SDKs write JSON Lines to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. Each assertion is logged
+//! when it is registered, when it first passes and when it first fails. All functions here are pure, and
+//! linear in the length of their text.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use labrys_checker::failure::gist;
+use labrys_checker::failure::slug;
 use labrys_checker::observer::AssertionOutcome;
 use regex::{Regex, RegexSet};
 use schemars::JsonSchema;
@@ -47,10 +49,12 @@ static DEFAULTS: LazyLock<RegexSet> = LazyLock::new(|| {
 /// The errors that disk faults inject. A process may report one by a panic, whether or not it survives that.
 const DISK_ERRORS: &str = r"(?i)input/output error|no space left on device";
 
-/// Maximum number of findings from one log that have the same [`gist`], and of all.
-const MAX_SIMILAR_FINDINGS: usize = 5;
-const MAX_FINDINGS: usize = 100;
-/// Maximum number of characters that a finding quotes.
+/// Maximum number of violations from one log that have the same [`slug`], so that a repeated line cannot
+/// crowd out the others.
+const MAX_SIMILAR_VIOLATIONS: usize = 5;
+/// Maximum number of violations from one log, which bounds the size of the history and the report.
+const MAX_VIOLATIONS: usize = 100;
+/// Maximum number of characters that a violation quotes, to keep messages readable.
 const MAX_LINE_CHARS: usize = 300;
 
 /// The `[logs]` table of a description: regular expressions that are matched against each line of a node's log.
@@ -59,11 +63,11 @@ const MAX_LINE_CHARS: usize = 300;
 pub struct LogPatterns {
     /// Lines that make the run invalid, besides the default ones.
     pub failures: Vec<String>,
-    /// Lines that are never failures, even if a failure pattern matches them.
+    /// Lines that are never violations, even if another pattern matches them.
     pub allowed: Vec<String>,
 }
 
-/// The circumstances that explain some default failures in a node's log.
+/// What happened to a node, as far as it explains log lines that match the default patterns.
 pub(super) struct Circumstances {
     /// The byte ranges of the log that were written by processes that crashed. A crash is either reported separately or excused by a fault,
     /// so the default patterns do not apply there.
@@ -80,14 +84,15 @@ impl LogPatterns {
             .try_for_each(|pattern| Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}")))
     }
 
-    /// Returns a function that tells whether a line may be a failure, depending on its circumstances.
+    /// Returns a function that tells whether a line may report a violation, depending on its circumstances.
     pub(super) fn matcher(&self) -> impl Fn(&str) -> bool + use<> {
         let [own, allowed] = [&self.failures, &self.allowed]
             .map(|patterns| RegexSet::new(patterns).expect("the patterns were checked"));
         move |line| (own.is_match(line) || DEFAULTS.is_match(line)) && !allowed.is_match(line)
     }
 
-    /// Returns the failures in the log of `node`. `age_ms` says how long ago the line with a given number was written.
+    /// Returns the violations in the log of `node`. `age_ms` says how long ago the line with a given number
+    /// was written.
     pub(super) fn scan(
         &self,
         node: &str,
@@ -102,9 +107,9 @@ impl LogPatterns {
                 .any(|pattern| pattern < FAILURES.len() || !circumstances.has_disk_faults)
         };
         let (own, allowed) = (RegexSet::new(&self.failures)?, RegexSet::new(&self.allowed)?);
-        let (mut findings, mut offset, mut counts) = (Vec::new(), 0, BTreeMap::new());
-        let mut is_news = |line: &str| {
-            *counts.entry(gist(line)).and_modify(|count| *count += 1).or_insert(1) <= MAX_SIMILAR_FINDINGS
+        let (mut violations, mut offset, mut counts) = (Vec::new(), 0, BTreeMap::new());
+        let mut is_within_limit = |line: &str| {
+            *counts.entry(slug(line)).and_modify(|count| *count += 1).or_insert(1) <= MAX_SIMILAR_VIOLATIONS
         };
         let (disk_errors, lines) = (Regex::new(DISK_ERRORS)?, log.split(|byte| *byte == b'\n'));
         for ((number, bytes), next) in (1..).zip(lines.clone()).zip(lines.skip(1).chain([&[][..]])) {
@@ -116,9 +121,13 @@ impl LogPatterns {
                     || line.ends_with(':') && disk_errors.is_match(&String::from_utf8_lossy(next))
             };
             let is_excused = || is_of_crash() || circumstances.had_disk_errors && names_disk_error();
-            let is_failure = own.is_match(&line) || is_default(&line) && !is_excused();
-            if is_failure && !allowed.is_match(&line) && findings.len() < MAX_FINDINGS && is_news(&line) {
-                findings.push(Observation::Invariant {
+            let is_violation = own.is_match(&line) || is_default(&line) && !is_excused();
+            if is_violation
+                && !allowed.is_match(&line)
+                && violations.len() < MAX_VIOLATIONS
+                && is_within_limit(&line)
+            {
+                violations.push(Observation::Invariant {
                     name: None,
                     node: node.to_owned(),
                     what: line.trim().chars().take(MAX_LINE_CHARS).collect(),
@@ -128,13 +137,14 @@ impl LogPatterns {
             }
             offset += bytes.len() as u64 + 1;
         }
-        Ok(findings)
+        Ok(violations)
     }
 }
 
-/// Returns the first failure that a node has reported in its files, for a run that could not examine them. `read` returns a file by its name.
-/// `crashes` are the parts of its log that crashed processes have written. Reports of corruption and of disk errors do not count.
-pub fn first_reported_failure(
+/// Returns the first violation that a node has reported in its files, for a run that could not examine them.
+/// `read` returns a file by its name. `crashes` are the parts of its log that crashed processes have written.
+/// Reports of corruption and of disk errors do not count.
+pub fn first_reported_violation(
     system: &super::System,
     node: &str,
     crashes: Vec<Range<u64>>,
@@ -144,11 +154,11 @@ pub fn first_reported_failure(
     let circumstances = Circumstances { crashes, has_disk_faults: true, had_disk_errors: true };
     let mut seen =
         system.description.logs.scan(node, &log, &circumstances, |_| 0).expect("the patterns were checked");
-    seen.extend(system.protocol.iter().flat_map(|protocol| protocol.findings(node, &log)));
+    seen.extend(system.protocol.iter().flat_map(|protocol| protocol.scan_log(node, &log)));
     for file in ASSERTION_FILES.into_iter().chain([ASSERTIONS_ARCHIVE]) {
         seen.extend(assertions(node, &String::from_utf8_lossy(&read(file))));
     }
-    first_failure(seen)
+    first_violation(seen)
 }
 
 /// The directory in which the clients write their assertions.
@@ -156,10 +166,10 @@ pub const CLIENT_ASSERTIONS: &str = "client-assertions";
 
 /// Returns the first assertion that has failed in the output of an SDK.
 pub fn first_failed_assertion(output: &[u8]) -> Option<String> {
-    first_failure(assertions("", &String::from_utf8_lossy(output)))
+    first_violation(assertions("", &String::from_utf8_lossy(output)))
 }
 
-fn first_failure(seen: Vec<Observation>) -> Option<String> {
+fn first_violation(seen: Vec<Observation>) -> Option<String> {
     seen.into_iter()
         .find_map(|seen| if let Observation::Invariant { what, .. } = seen { Some(what) } else { None })
 }

@@ -23,7 +23,8 @@ use super::{Exits, Observation, RestartPolicy, Unhealthy, oracles};
 /// Time for a signal to take effect. It takes microseconds, unless the machine is overloaded.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for a daemon to exit after SIGTERM before it is killed.
+/// Time for a daemon to exit after SIGTERM before it is killed. A longer time lets a slow shutdown finish,
+/// but delays every run of a system that ignores the signal.
 const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's host, directories and daemon.
@@ -50,7 +51,7 @@ pub struct Processes {
     pub torn_down_at: OnceLock<SystemTime>,
 }
 
-/// Log lines shown in an error message.
+/// Log lines shown in an error message: about one screen.
 const SHOWN_LINES: usize = 20;
 
 /// Log lines recorded in the history. Many are needed, because a register dump and a stack trace may follow the line that gives the cause
@@ -60,7 +61,8 @@ const RECORDED_LINES: usize = 100;
 /// Log lines in which the cause of a crash is sought. A dump of all threads, or of a large object, takes thousands.
 const SEARCHED_LINES: usize = 20_000;
 
-/// Returns the last lines of a log, replacing invalid UTF-8. If the error with which it ends lies before them, that comes first.
+/// Returns the last lines of a log, replacing invalid UTF-8. If the crash report begins before those lines,
+/// its first lines are prepended.
 pub(super) fn last_lines(log: &[u8]) -> Vec<String> {
     let mut lines: Vec<String> =
         String::from_utf8_lossy(log).lines().rev().take(SEARCHED_LINES).map(str::to_owned).collect();
@@ -70,8 +72,8 @@ pub(super) fn last_lines(log: &[u8]) -> Vec<String> {
     [&lines[report..start.min(report + SHOWN_LINES)], &lines[start..]].concat()
 }
 
-/// If death by this signal indicates a problem with the environment rather than a crash, returns the likely cause. The OOM killer sends
-/// SIGKILL, and resource limits send SIGXFSZ and SIGXCPU.
+/// If death by this signal indicates that the environment is to blame, returns the likely cause. The OOM
+/// killer sends SIGKILL, and resource limits send SIGXFSZ and SIGXCPU.
 fn external_signal_cause(number: i32) -> Option<&'static str> {
     use nix::sys::signal::Signal;
     Some(match Signal::try_from(number).ok()? {
@@ -233,7 +235,7 @@ impl Processes {
         Ok(errors.filter(|error| error.is_killed == is_killed).map(|error| error.pid).collect())
     }
 
-    /// Returns whom the faults of a node's disk have hit.
+    /// Returns a record of each process that a disk fault has hit on this node.
     pub(super) fn disk_errors(&self, node: usize) -> Result<Vec<DiskError>> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         let Some(command_file) = &spec.disk_file else { return Ok(Vec::new()) };

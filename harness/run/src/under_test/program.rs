@@ -8,6 +8,7 @@ use labrys_testbed::process::path_with_system_directories;
 
 use super::System;
 
+/// How many of the searched paths an error lists, to keep it readable.
 const SHOWN_PLACES: usize = 3;
 
 /// Returns whether a program comes with Labrys. Like Labrys itself, it is then copied to other machines.

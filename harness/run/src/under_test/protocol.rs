@@ -35,7 +35,7 @@ pub trait Protocol: Send + Sync {
         Ok(())
     }
 
-    /// Returns whether the nodes have deliberate bugs, which `--defect` enables.
+    /// Returns whether the nodes have defects, which `--defect` enables.
     fn has_defects(&self) -> bool {
         false
     }
@@ -64,7 +64,7 @@ pub trait Protocol: Send + Sync {
     }
 
     /// Extracts from a node's log the terms in which it was the leader, and the invariant violations that it reports.
-    fn findings(&self, _node: &str, _log: &[u8]) -> Vec<Observation> {
+    fn scan_log(&self, _node: &str, _log: &[u8]) -> Vec<Observation> {
         Vec::new()
     }
 }

@@ -11,8 +11,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-/// A reply that has begun is complete after this long without further bytes.
+/// A reply that has begun is complete after this long without further bytes. A longer time tolerates slower
+/// nodes, but delays each negative answer.
 const SILENCE: Duration = Duration::from_millis(200);
+/// Far more than a status needs. It bounds the memory if a node never stops sending.
 const MAX_REPLY_BYTES: u64 = 1 << 20;
 
 /// A question to a node, whose answer is yes or no.

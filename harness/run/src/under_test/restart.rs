@@ -10,15 +10,18 @@ use serde::Deserialize;
 
 use super::{Processes, Readiness};
 
+/// The delay before a restart. A shorter one reduces the outage, but lets a crash loop spin faster.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// A node counts as being in a crash loop until this long after its last exit.
+/// A node counts as being in a crash loop until this long after its last exit. It spans several restart
+/// delays, and the wait for recovery lasts at least this long after an exit.
 const STABLE_TIME: Duration = Duration::from_secs(5);
 
 /// After the faults, a node is watched at least this long after its last exit. Docker takes a start to have succeeded after ten seconds.
-const PROBATION: Duration = Duration::from_secs(12);
+const MIN_WATCH_TIME: Duration = Duration::from_secs(12);
 
-/// How often a node may exit during the set-up, in which the nodes that it needs may not be up yet.
+/// How often a node may exit during the set-up, in which the nodes that it needs may not be up yet. The limit
+/// ends the set-up of a node that can never start.
 const EXITS_IN_SETUP: usize = 10;
 
 /// When a node that exits by itself is started again.
@@ -63,25 +66,27 @@ impl Processes {
         }
     }
 
-    /// Returns the node with a policy that was the last to exit, and how much longer it must be watched, if at all.
+    /// Returns the longest time for which a restarted node must still be watched for a crash loop, and that
+    /// node's name.
     ///
-    /// A node may exit at the same age each time, so it must outlive each of its processes that has exited by itself, up to `longest`.
-    pub(super) fn on_probation(&self, longest: Duration) -> Result<Option<(Duration, String)>> {
+    /// A node may exit at the same uptime each time, so it must outlive each of its earlier processes that
+    /// exited by itself, up to `longest`.
+    pub(super) fn remaining_watch_time(&self, longest: Duration) -> Result<Option<(Duration, String)>> {
         let mut last = None;
         for (node, process) in self.nodes.iter().enumerate().filter(|(_, it)| it.restart != RestartPolicy::No)
         {
-            let mut probation = PROBATION;
+            let mut watch_time = MIN_WATCH_TIME;
             let mut exited_at = None;
             for exit in self.exits(node)? {
                 let began = exited_at.or(self.set_up_at.get().copied());
                 if !exit.expected
                     && let Some(age) = began.and_then(|at| time_of(&exit).duration_since(at).ok())
                 {
-                    probation = probation.max(longest.min(age + STABLE_TIME));
+                    watch_time = watch_time.max(longest.min(age + STABLE_TIME));
                 }
                 exited_at = Some(time_of(&exit));
             }
-            let rest = exited_at.and_then(|at| probation.checked_sub(at.elapsed().ok()?));
+            let rest = exited_at.and_then(|at| watch_time.checked_sub(at.elapsed().ok()?));
             last = last.max(rest.map(|rest| (rest, process.host.name().to_owned())));
         }
         Ok(last)

@@ -126,7 +126,8 @@ impl Description {
         Ok(())
     }
 
-    /// Returns whether it has several roles, none of which has a majority that could outvote a node.
+    /// Returns whether the system is a service rather than a replicated store: it has several roles, and each
+    /// has fewer than three nodes per group or has a restart policy.
     pub fn is_service(&self) -> bool {
         self.roles.len() > 1 && self.roles.values().all(|role| role.count < 3 || role.restart.is_some())
     }
@@ -212,7 +213,8 @@ impl Description {
         let Role { start, port, ready, leads, digest, prepare, files, environment, .. } = role.clone();
         let mut description = Description { roles: BTreeMap::new(), ..self.clone() };
         if role.system.is_some() {
-            // The common fields are about the user's own programs.
+            // The top-level fields describe the user's own programs, so a built-in system does not inherit
+            // them.
             (description.image, description.leads, description.digest, description.other_options) =
                 (None, None, None, None);
             (description.container, description.restart) = Default::default();
@@ -234,7 +236,7 @@ impl Description {
         description
     }
 
-    /// Checks that a name means one thing.
+    /// Checks that no name of a node, group, role or job is ambiguous.
     fn check_names(&self) -> Result<(), String> {
         let mut roles = BTreeMap::from_iter(self.jobs.keys().map(|job| (job.clone(), format!("jobs.{job}"))));
         for Group { name, role, nodes } in self.groups(&self.node_names(0)) {

@@ -43,7 +43,7 @@ pub struct ClusterSettings {
     pub options: Vec<String>,
     /// The isolation level that transactions must satisfy.
     pub consistency: String,
-    /// Known bugs to enable.
+    /// The defects of the reference store to enable.
     pub defects: Vec<String>,
     /// The seed of the nodes' random choices.
     pub seed: Seed,

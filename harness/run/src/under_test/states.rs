@@ -15,9 +15,11 @@ use super::cluster::{CHECK_TIMEOUT, CommandLine};
 /// Succeeds if its argument, a shell pattern, matches a file.
 const MATCHES_A_FILE: &str = r#"IFS=; set -- $1; test -e "$1""#;
 
-/// A log statement is identified by this many of its first words.
+/// A log statement is identified by this many of its first words. Fewer would merge distinct statements, and
+/// more would split one by the data that it prints.
 const STATEMENT_WORDS: usize = 12;
-/// Maximum number of distinct statements that are counted in one log.
+/// Maximum number of distinct statements that are counted in one log. It bounds the size of a run's coverage
+/// record.
 const MAX_STATEMENTS: usize = 5_000;
 
 /// An entry of a description's `[states]` table. It has exactly one of `log`, `file` and `command`.
@@ -66,26 +68,33 @@ pub struct StateSignal {
     pub holds: Option<bool>,
 }
 
-/// Tracks the states of one node, by tailing its log and running the states' commands. Unrelated to a Raft follower.
-pub(super) struct Follower {
+/// Tracks the states of one node, by tailing its log and running the states' commands.
+pub(super) struct StateTracker {
     patterns: Vec<(String, Regex)>,
     commands: Vec<(String, CommandLine)>,
     /// The number of bytes and lines of the log that have been read; `None` before the first poll.
     position: Option<(u64, u64)>,
     signals: BTreeMap<String, StateSignal>,
-    /// Tells whether some lines of the log may report a failure.
+    /// Returns whether any of the given log lines may report a violation.
     is_suspect: Box<dyn Fn(&str) -> bool + Send>,
     /// The number of polls that have found such lines.
-    pub suspicions: u64,
+    pub suspect_polls: u64,
 }
 
-impl Follower {
+impl StateTracker {
     pub fn new(
         patterns: Vec<(String, Regex)>,
         commands: Vec<(String, CommandLine)>,
         is_suspect: Box<dyn Fn(&str) -> bool + Send>,
-    ) -> Follower {
-        Follower { patterns, commands, position: None, signals: BTreeMap::new(), is_suspect, suspicions: 0 }
+    ) -> StateTracker {
+        StateTracker {
+            patterns,
+            commands,
+            position: None,
+            signals: BTreeMap::new(),
+            is_suspect,
+            suspect_polls: 0,
+        }
     }
 
     pub fn has_commands(&self) -> bool {
@@ -99,7 +108,7 @@ impl Follower {
         let added = host.read_file_from(log_file, offset).unwrap_or_default();
         let complete = &added[..added.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)];
         let text = String::from_utf8_lossy(complete);
-        self.suspicions += u64::from((self.is_suspect)(&text));
+        self.suspect_polls += u64::from((self.is_suspect)(&text));
         // What a node logged before the run began must not trigger a fault.
         let new_text = if self.position.is_some() { &*text } else { "" };
         for (name, pattern) in &self.patterns {
@@ -117,17 +126,17 @@ impl Follower {
     }
 }
 
-/// The results of a node's [`Follower`] so far.
+/// The results of a node's [`StateTracker`] so far.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Followed {
+pub(super) struct TrackedState {
     pub signals: BTreeMap<String, StateSignal>,
-    /// See [`Follower::suspicions`].
-    pub suspicions: u64,
+    /// See [`StateTracker::suspect_polls`].
+    pub suspect_polls: u64,
     /// The log's line count and the time, for each poll that found new lines.
     growth: Vec<(u64, Instant)>,
 }
 
-impl Followed {
+impl TrackedState {
     pub fn update(&mut self, (signals, lines): (BTreeMap<String, StateSignal>, u64), now: Instant) {
         self.signals = signals;
         if self.growth.last().is_none_or(|(before, _)| lines > *before) {
@@ -147,7 +156,7 @@ impl Followed {
 }
 
 /// Combines the states of all nodes.
-pub(super) fn combined(nodes: &[Followed]) -> BTreeMap<String, StateSignal> {
+pub(super) fn combined(nodes: &[TrackedState]) -> BTreeMap<String, StateSignal> {
     let mut all: BTreeMap<String, StateSignal> = BTreeMap::new();
     for (name, signal) in nodes.iter().flat_map(|node| &node.signals) {
         let total = all.entry(name.clone()).or_default();
@@ -190,13 +199,13 @@ mod tests {
 
     #[test]
     fn a_line_gets_the_time_of_the_first_poll_that_saw_it() {
-        let (mut followed, start) = (Followed::default(), Instant::now());
+        let (mut tracked, start) = (TrackedState::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         for (lines, seconds) in [(2, 0), (2, 1), (5, 2)] {
-            followed.update((BTreeMap::new(), lines), at(seconds));
+            tracked.update((BTreeMap::new(), lines), at(seconds));
         }
         assert_eq!(
-            [2, 3, 5, 6].map(|line| followed.first_seen(line)),
+            [2, 3, 5, 6].map(|line| tracked.first_seen(line)),
             [Some(at(0)), Some(at(2)), Some(at(2)), None]
         );
     }

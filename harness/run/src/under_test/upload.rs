@@ -28,7 +28,7 @@ const MAX_MIB: u64 = 64;
 pub(super) const MODULES: [&str; 14] =
     ["py", "pyc", "js", "mjs", "cjs", "ts", "lua", "rb", "pm", "class", "java", "jar", "beam", "so"];
 
-/// What Node.js opens without being told.
+/// Files that Node.js opens although no source file names them.
 const IMPLICIT: [&str; 2] = [PACKAGES, "package.json"];
 const PACKAGES: &str = "node_modules";
 
@@ -79,17 +79,18 @@ struct Selection<'a> {
     directory: &'a Path,
     /// The description and the options.
     given: String,
-    /// The contents of the inventory's keys. A copy under another name opens the machines too.
+    /// The contents of the inventory's SSH keys, to recognize copies under other names.
     login_keys: Vec<Vec<u8>>,
     private_key: Regex,
     compressed: Regex,
     base64: Regex,
     files: BTreeMap<PathBuf, UploadFile>,
-    /// The relative paths that nothing has named yet, each with the pattern that would.
+    /// The relative paths that nothing refers to yet, each with the pattern that matches a reference to it.
     unnamed: BTreeMap<PathBuf, Regex>,
-    /// The private keys, archives, hidden files and links that stay behind, although their directory or some file asks for them.
+    /// The private keys, archives, hidden files and links that are not uploaded, although their directory is
+    /// or some file refers to them.
     withheld: BTreeSet<PathBuf>,
-    /// The files that stay behind whatever asks for them.
+    /// The files that contain an SSH key of the inventory. They are never uploaded.
     with_login_key: BTreeSet<PathBuf>,
     left_bytes: u64,
 }
@@ -137,7 +138,7 @@ impl Selection<'_> {
     }
 
     fn has(&self, mention: &Regex) -> bool {
-        // Other people's packages have every word, and know nothing of the user's files.
+        // Skip third-party packages: they contain almost any word, but never refer to the user's files.
         let own = self.files.iter().filter(|(name, _)| !name.starts_with(PACKAGES));
         let mut contents = own.flat_map(|(_, file)| &file.content);
         mention.is_match(self.given.as_bytes()) || contents.any(|content| mention.is_match(content))
@@ -181,10 +182,11 @@ impl Selection<'_> {
             self.with_login_key.insert(name.to_owned());
             return Ok(());
         }
-        // Java's archives are programs, and a class path names them by the hundred.
+        // JAR files are programs, and too numerous for the user to request one by one.
         let is_archive = self.compressed.is_match(&content) && name.extension().is_none_or(|it| it != "jar");
         let may_have_key = is_archive || forms().any(|form| self.private_key.is_match(form));
-        // A node may need a key for TLS. But a word in some program is not reason enough.
+        // A node may need a key for TLS, but the description must request it. A mention in another file is
+        // not enough.
         if may_have_key && !self.is_requested(name) {
             self.withheld.insert(name.to_owned());
             return Ok(());
@@ -193,7 +195,7 @@ impl Selection<'_> {
         Ok(())
     }
 
-    /// Returns what `content` has in gzip or in base64, also within each other, up to four times the size limit.
+    /// Recursively decodes the gzip and base64 data in `content`. Stops at four times the size limit.
     fn decoded(&self, content: &[u8]) -> Vec<Vec<u8>> {
         let mut left_bytes = 4 * (MAX_MIB << 20);
         let mut decoded = self.decoded_once(content, left_bytes);
@@ -218,7 +220,8 @@ impl Selection<'_> {
             let mut letters =
                 String::from_utf8_lossy(found.as_bytes()).replace(r"\r", "").replace(r"\n", "").into_bytes();
             letters.retain(u8::is_ascii_graphic);
-            // The next word may have matched too. Filling up the last group keeps the end of the key in any case.
+            // The match may include the next word. Pad it to a whole base64 group, so that the end of the key
+            // is decoded in any case.
             letters.resize(letters.len().next_multiple_of(4), b'A');
             parts.extend(STANDARD_NO_PAD.decode(letters));
         }
@@ -260,8 +263,9 @@ impl Selection<'_> {
     }
 
     fn warning(&self) -> Option<String> {
+        /// Keeps the warning to a few lines.
         const MAX_LISTED: usize = 12;
-        // Labrys's own configuration and the keys of the inventory are expected to stay.
+        // Do not warn about Labrys's own configuration or the inventory's keys.
         let is_expected = |name: &Path| {
             let path = self.directory.join(name);
             let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() < 1 << 20);

@@ -9,8 +9,8 @@ use super::cluster::CHECK_TIMEOUT;
 use super::{Cluster, Readiness, Role};
 
 /// The bounds of the pause between two checks, which is a quarter of the wait so far. A check may start a process for each node.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// The nodes did not become healthy in time. The cause may be a bug in the system under test, so the run can still have a verdict.
 #[derive(Debug, Error)]
@@ -80,14 +80,17 @@ pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result
 
 /// Watches the nodes of a recovered cluster that have a restart policy and were restarted recently. A crash loop can be slow.
 pub async fn wait_until_stable(cluster: &Cluster, within: Duration) -> Result<()> {
-    const MOST_EXITS: usize = 3;
+    /// More exits than this count as a crash loop. Each one that is tolerated extends the wait.
+    const MAX_EXITS: usize = 3;
     let mut exits = 0;
-    while let Some((rest, node)) = tokio::task::block_in_place(|| cluster.processes.on_probation(within))? {
+    while let Some((rest, node)) =
+        tokio::task::block_in_place(|| cluster.processes.remaining_watch_time(within))?
+    {
         exits += 1;
-        if exits > MOST_EXITS {
+        if exits > MAX_EXITS {
             return Err(Unhealthy(format!("{node} keeps exiting")).into());
         }
-        tokio::time::sleep(rest + SHORTEST_PAUSE).await;
+        tokio::time::sleep(rest + MIN_PAUSE).await;
         wait_until_recovered(cluster, within).await?;
     }
     Ok(())
@@ -116,6 +119,6 @@ where
             );
             return Err(Unhealthy(message).into());
         }
-        tokio::time::sleep((begin.elapsed() / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+        tokio::time::sleep((begin.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }

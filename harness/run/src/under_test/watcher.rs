@@ -17,15 +17,19 @@ use tokio::task::{JoinError, JoinSet};
 use super::changes::Changes;
 use super::offset::ClockOffset;
 use super::processes::last_lines;
-use super::states::{self, Followed, Follower};
+use super::states::{self, StateTracker, TrackedState};
 use super::{ClusterSignals, NodeStatus, Observation, Processes, StatusSource};
 
+/// How often each node is polled. A shorter interval sees leaders and exits sooner, but adds load to the
+/// nodes.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// A poll without a response in this time counts as missed.
+/// A poll without a response in this time counts as missed. A longer time tolerates slower nodes, but notices
+/// a paused one later.
 const TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Minimum time between two digest comparisons.
+/// Minimum time between two digest comparisons. A shorter time locates a divergence more precisely, but makes
+/// the nodes compute more digests.
 const DIGEST_INTERVAL: Duration = Duration::from_millis(500);
 
 /// If a node is behind the others and has applied no entry for this long, digest comparisons no longer wait for it, because it may have
@@ -68,7 +72,7 @@ struct GroupState {
 }
 
 struct Shared {
-    followed: Mutex<Vec<Followed>>,
+    tracked: Mutex<Vec<TrackedState>>,
     views: Mutex<Vec<Option<View>>>,
     groups: Vec<GroupState>,
     seen: Mutex<Vec<Observation>>,
@@ -113,7 +117,7 @@ impl Watcher {
             compare_at_moved: Mutex::new(Instant::now()),
         };
         let shared = Arc::new(Shared {
-            followed: Mutex::new(vec![Followed::default(); names.len()]),
+            tracked: Mutex::new(vec![TrackedState::default(); names.len()]),
             views: Mutex::new(vec![None; names.len()]),
             groups: groups.into_iter().map(group).collect(),
             seen: Mutex::default(),
@@ -140,22 +144,22 @@ impl Watcher {
 
     /// Starts to poll a node's log file and the named states that its description defines. This runs in its own task, because the
     /// command that detects a state may be slow.
-    pub(super) fn follow(&mut self, processes: &Arc<Processes>, node: usize, mut follower: Follower) {
+    pub(super) fn track(&mut self, processes: &Arc<Processes>, node: usize, mut tracker: StateTracker) {
         let (processes, shared) = (Arc::clone(processes), Arc::clone(&self.shared));
         let mut changes = self.changes[node].clone();
         self.tasks.spawn(async move {
             loop {
                 let (began, processes) = (Instant::now(), Arc::clone(&processes));
-                let is_instant = processes.nodes[node].host.is_supervised() && !follower.has_commands();
+                let is_instant = processes.nodes[node].host.is_supervised() && !tracker.has_commands();
                 let poll = move || {
                     let process = &processes.nodes[node];
-                    (follower.poll(process.host.as_ref(), &process.spec.log_file), follower)
+                    (tracker.poll(process.host.as_ref(), &process.spec.log_file), tracker)
                 };
                 // An error means that the runtime is shutting down.
                 let Ok((result, returned)) = run_poll(is_instant, poll).await else { return };
-                follower = returned;
-                lock(&shared.followed)[node].update(result, began);
-                lock(&shared.followed)[node].suspicions = follower.suspicions;
+                tracker = returned;
+                lock(&shared.tracked)[node].update(result, began);
+                lock(&shared.tracked)[node].suspect_polls = tracker.suspect_polls;
                 if is_instant {
                     changes.next().await;
                     continue;
@@ -167,8 +171,8 @@ impl Watcher {
     }
 
     /// Returns what has been seen so far in each node's log and named states.
-    pub(super) fn followed(&self) -> Vec<Followed> {
-        lock(&self.shared.followed).clone()
+    pub(super) fn tracked(&self) -> Vec<TrackedState> {
+        lock(&self.shared.tracked).clone()
     }
 
     /// Takes the observations made since the last call.
@@ -194,7 +198,7 @@ impl Watcher {
         let terms = self.shared.groups.iter().map(|group| group.newest_term_led.load(Ordering::Relaxed));
         ClusterSignals {
             newest_term_led: terms.sum(),
-            states: states::combined(&lock(&self.shared.followed)),
+            states: states::combined(&lock(&self.shared.tracked)),
             ..signals_among(&lock(&self.shared.views), names, now)
         }
     }
@@ -205,8 +209,8 @@ impl Watcher {
     }
 }
 
-/// Runs `poll` on another thread, unless it `is_instant`. Under the supervisor, reading files takes no time, and handing them to a thread
-/// takes more calls than reading them.
+/// Runs `poll` on another thread, unless it `is_instant`. In the simulator, reading files takes no time, and
+/// handing them to a thread takes more system calls than reading them.
 async fn run_poll<T: Send + 'static>(
     is_instant: bool,
     poll: impl FnOnce() -> T + Send + 'static,
@@ -418,10 +422,10 @@ mod tests {
     #[test]
     fn a_follower_behind_the_leaders_log_implies_a_snapshot() {
         let now = Instant::now();
-        let with = |follower: (u64, u64)| {
+        let with = |tracker: (u64, u64)| {
             let leader = View { leads: true, log: (100, 120), ..view(now) };
             let older = View { term: 3, ..leader };
-            let views = [leader, View { log: follower, ..view(now) }, older].map(Some);
+            let views = [leader, View { log: tracker, ..view(now) }, older].map(Some);
             signals_among(&views, &names(), now)
         };
         assert_eq!(with((1, 40)).leader, Some(("n1".to_owned(), 4)));

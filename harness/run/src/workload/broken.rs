@@ -14,7 +14,7 @@ const MILLISECOND_NS: u64 = 1_000_000;
 /// The kinds of operation that change nothing.
 const READS: [&str; 5] = ["read", "get", "fetch", "poll", "read-only txn"];
 
-/// The ways in which a system misbehaves, once its time has come.
+/// The ways in which a system misbehaves after its `Onset`.
 #[derive(Clone, Debug)]
 enum Flaw {
     None,
@@ -104,7 +104,8 @@ fn every_workload_passes_the_correct_system_and_no_broken_one() {
         for from in [Onset::Start, halfway] {
             rows.extend(functions.keys().map(|function| (Flaw::Rejects(function.clone()), from)));
         }
-        // The key of a lease ends with it, and `ids` has no key 1 if it has only one.
+        // A lease's key disappears when the lease ends, and with `key-count = 1` the workload `ids` never
+        // uses key 1.
         if !["lease", "ids"].contains(&workload) {
             rows.extend([halfway, Onset::FinalPhase].map(|from| (Flaw::FreezesAKey, from)));
         }

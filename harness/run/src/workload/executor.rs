@@ -27,7 +27,7 @@ enum Sink {
 /// How an execution has ended.
 pub(super) struct Ended {
     pub judgement: Judgement,
-    pub is_cut_off: bool,
+    pub has_timed_out: bool,
     took: Duration,
     log_file: String,
 }
@@ -55,11 +55,12 @@ pub(super) struct Executor {
     working_directory: PathBuf,
     sink: Mutex<Sink>,
     executions: AtomicUsize,
-    /// What has failed before any fault. It is reported once, so that the other tests can go on and meet the faults.
+    /// What has failed before any fault. It is reported once, so that the other tests can still run under
+    /// faults.
     first_failures: Mutex<Vec<CommandFailure>>,
     /// How many tests each command has skipped before any fault.
     first_skips: Mutex<BTreeMap<String, usize>>,
-    /// The sentences about the verdict's scope that have been recorded.
+    /// The assumptions and the notes on what was not checked that are already in the history.
     stated: Mutex<BTreeSet<String>>,
 }
 
@@ -99,7 +100,7 @@ impl Executor {
     }
 
     /// Records a reason why the commands have not tested the system, which no single execution shows.
-    pub fn record_doubt(&self, name: String, phase: CommandPhase, how: String) -> Result<()> {
+    pub fn record_undecided(&self, name: String, phase: CommandPhase, how: String) -> Result<()> {
         let problems = vec![CommandProblem::Undecided(how)];
         self.record(vec![Observation::Command {
             name,
@@ -110,7 +111,8 @@ impl Executor {
         }])
     }
 
-    /// Runs a command once. It is cut off when `time` and the recovery timeout have passed. For `turn`, see [`Execution::turn`].
+    /// Runs a command once. It is killed when `time` and the recovery timeout have passed. For `turn`, see
+    /// [`Execution::turn`].
     pub async fn run(
         &self,
         command: &Command,
@@ -125,7 +127,12 @@ impl Executor {
 
     /// Runs a command until it stops failing, for at most the recovery timeout. Queued work takes its time, and a pool notices a lost
     /// connection only when that is used.
-    pub async fn run_patiently(&self, command: &Command, phase: CommandPhase, turn: usize) -> Result<Ended> {
+    pub async fn run_with_retries(
+        &self,
+        command: &Command,
+        phase: CommandPhase,
+        turn: usize,
+    ) -> Result<Ended> {
         let deadline = Instant::now() + self.config.recovery_timeout;
         let mut pause = self.config.failover_time;
         loop {
@@ -135,7 +142,7 @@ impl Executor {
                 self.record_end(command, phase, &ended)?;
                 return Ok(ended);
             }
-            // Whether it tests anything is for the last attempt to show.
+            // Only the last attempt decides whether the command has tested enough.
             ended.judgement.shortfall = None;
             self.record_end(command, CommandPhase::Retried, &ended)?;
             sleep(pause.min(deadline - Instant::now())).await;
@@ -163,10 +170,16 @@ impl Executor {
         judgement
             .problems
             .retain(|problem| !lock(&self.first_failures).iter().any(|first| is_repetition(problem, first)));
-        Ok(Ended { judgement, is_cut_off: executed.exit_code.is_none(), took, log_file: executed.log_file })
+        Ok(Ended {
+            judgement,
+            has_timed_out: executed.exit_code.is_none(),
+            took,
+            log_file: executed.log_file,
+        })
     }
 
-    /// A test may skip itself because its service has not recovered.
+    /// Makes the result inconclusive if more tests are skipped after the faults than before. A test may skip
+    /// itself because its service has not recovered.
     fn compare_skips(&self, command: &Command, phase: CommandPhase, judgement: &mut Judgement) {
         let mut first_skips = lock(&self.first_skips);
         if matches!(phase, CommandPhase::First | CommandPhase::Repeated) {
@@ -195,7 +208,7 @@ impl Executor {
         }])
     }
 
-    /// Records those of the sentences that are new.
+    /// Records the assumptions and the notes on what was not checked, without duplicates.
     fn record_scope(&self, mut assumptions: Vec<String>, mut not_checked: Vec<String>) -> Result<()> {
         for sentences in [&mut assumptions, &mut not_checked] {
             sentences.retain(|sentence| lock(&self.stated).insert(sentence.clone()));

@@ -24,17 +24,17 @@ pub(super) const NO_TESTS: &str = "found no tests, or skipped them all";
 
 pub(super) const KEEP_THE_DATA: &str = "Let the tests use fresh ids and keep their data (docs/services.md)";
 
-const OTHER_STEPS: &str = "which may have another cause besides its failed tests. To list those as known, run it from a script that then exits with 0 (docs/services.md)";
+const OTHER_STEPS: &str = "which may have another cause besides its failed tests. To waive those, run it from a script that then exits with 0 (docs/services.md)";
 
 #[derive(Default)]
 pub(super) struct Judgement {
-    /// All of them, so that a known one cannot hide another.
+    /// Every violation and inconclusive result, so that one with a waiver cannot hide another.
     pub problems: Vec<CommandProblem>,
-    /// Why it has tested too little, if no fault can explain that.
+    /// Why the command has tested too little, unless a fault can explain that.
     pub shortfall: Option<String>,
     pub assumptions: Vec<String>,
     pub not_checked: Vec<String>,
-    /// Whether its reports have no test that has run.
+    /// Whether its JUnit reports show that no test ran.
     pub has_no_tests: bool,
     pub skipped_tests: usize,
     /// The number of records that a checking command has examined, if it says.
@@ -42,7 +42,7 @@ pub(super) struct Judgement {
 }
 
 impl Judgement {
-    fn doubt(&mut self, how: impl Into<String>) {
+    fn add_undecided(&mut self, how: impl Into<String>) {
         self.problems.push(CommandProblem::Undecided(how.into()));
     }
 }
@@ -58,12 +58,13 @@ pub(super) struct Circumstances<'a> {
 }
 
 impl Circumstances<'_> {
-    /// Blocks while it checks histories.
+    /// Evaluates the result of an execution. Blocks while it checks histories.
     pub fn judge(&self, executed: &Executed) -> Judgement {
         let (mut judgement, mut tests) = (Judgement::default(), Tests::default());
         for report in &executed.results.test_reports {
             if let Err(error) = tests.add(report) {
-                judgement.doubt(format!("wrote a file that is not JUnit XML to {{results}}: {error}"));
+                judgement
+                    .add_undecided(format!("wrote a file that is not JUnit XML to {{results}}: {error}"));
             }
         }
         judgement.skipped_tests = tests.skipped;
@@ -72,21 +73,21 @@ impl Circumstances<'_> {
                 tests.failures.push(CommandFailure::Deadlock { places: executed.deadlock.clone() })
             }
             Some(code) if tests.explain(code) => {
-                self.ask_what_was_tested(executed, &tests, &mut judgement);
+                self.check_what_was_tested(executed, &tests, &mut judgement);
                 if code != 0 && self.phase != CommandPhase::Driving && !is_only_a_runner(&self.command.words)
                 {
                     judgement.shortfall.get_or_insert(format!("exited with code {code}, {OTHER_STEPS}"));
                 }
             }
             Some(code) => tests.failures.push(CommandFailure::Exit { code, log: executed.log.clone() }),
-            None => judgement.doubt(format!(
+            None => judgement.add_undecided(format!(
                 "was cut off after {} s. If it needs longer, raise --recovery-timeout",
                 self.within.as_secs()
             )),
         }
         let has_passed_before = self.phase != CommandPhase::First && self.command.kind == Kind::Plain;
         if self.is_read_only && !has_passed_before && !tests.failures.is_empty() {
-            judgement.doubt("failed, perhaps because its directory is read-only");
+            judgement.add_undecided("failed, perhaps because its directory is read-only");
         } else {
             judgement.problems.extend(tests.failures.into_iter().map(CommandProblem::Failed));
         }
@@ -96,8 +97,9 @@ impl Circumstances<'_> {
         judgement
     }
 
-    /// A failed test may be a known one, so it is no reason not to ask.
-    fn ask_what_was_tested(&self, executed: &Executed, tests: &Tests, judgement: &mut Judgement) {
+    /// Checks that the execution has tested something. This matters even if a test failed, because that test
+    /// may have a waiver.
+    fn check_what_was_tested(&self, executed: &Executed, tests: &Tests, judgement: &mut Judgement) {
         let has_reports = !executed.results.test_reports.is_empty();
         if !has_reports && self.command.kind != Kind::Check {
             let gap = "which tests ran: only the exit code is known, unless the command writes JUnit XML to {results}/junit.xml";
@@ -114,11 +116,11 @@ impl Circumstances<'_> {
         {
             return;
         }
-        self.ask_what_was_examined(executed, tests, judgement);
+        self.check_what_was_examined(executed, tests, judgement);
     }
 
-    /// Asks more of an execution that no fault has disturbed.
-    fn ask_what_was_examined(&self, executed: &Executed, tests: &Tests, judgement: &mut Judgement) {
+    /// Applies the stricter requirements for an execution without faults.
+    fn check_what_was_examined(&self, executed: &Executed, tests: &Tests, judgement: &mut Judgement) {
         let has_reports = !executed.results.test_reports.is_empty();
         let is_check = self.command.kind == Kind::Check;
         if is_check {
@@ -127,7 +129,7 @@ impl Circumstances<'_> {
                 judgement.assumptions.push("--finally reaches its assertions only if it finds the data of the tests. To be sure, print `examined N`".to_owned());
             }
         }
-        // What fails already is not reported again.
+        // A test that fails without faults is not reported again under them, so say that it was not checked.
         let precedes_faults = matches!(self.phase, CommandPhase::First | CommandPhase::Repeated);
         for failure in &tests.failures {
             if let CommandFailure::Test { name, .. } = failure
@@ -156,12 +158,13 @@ impl Circumstances<'_> {
         let verdict = match self.check(history) {
             Ok(verdict) => verdict,
             Err(error) => {
-                return judgement.doubt(format!("recorded {file}, which cannot be checked: {error:#}"));
+                return judgement
+                    .add_undecided(format!("recorded {file}, which cannot be checked: {error:#}"));
             }
         };
         for Failure { id: violates, message } in Failure::all(&verdict) {
             if matches!(self.command.kind, Kind::Parallel | Kind::Anytime) {
-                judgement.doubt(format!(
+                judgement.add_undecided(format!(
                     "recorded {file}, which is invalid, unless commands beside it used its keys"
                 ));
             } else {
@@ -173,12 +176,12 @@ impl Circumstances<'_> {
         }
         let unknown = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
         if verdict.readings.iter().any(|reading| reading.spec.initial != verdict.readings[0].spec.initial) {
-            judgement.doubt(format!(
+            judgement.add_undecided(format!(
                 "recorded {file}, which is invalid unless its keys had values before. Use fresh keys, or write each one first"
             ));
         } else if unknown.is_some() || verdict.validity == Validity::Unknown {
             let reason = unknown.map_or("it has no operations", |check| &check.reason);
-            judgement.doubt(format!("recorded {file}, which could not be decided: {reason}"));
+            judgement.add_undecided(format!("recorded {file}, which could not be decided: {reason}"));
         }
         let about_histories = |sentence: String| format!("in recorded histories, {sentence}");
         judgement.assumptions.extend(verdict.assumptions.into_iter().map(about_histories));
@@ -202,7 +205,7 @@ impl Circumstances<'_> {
     }
 }
 
-/// Returns the least N of each `examined N` in an output.
+/// Returns the smallest N among all occurrences of `examined N` in `output`.
 fn examined(output: &str) -> Option<u64> {
     let rests = output.split("examined ").skip(1);
     rests

@@ -1,12 +1,12 @@
 //! Reads the results of tests from JUnit XML.
 //!
-//! Whether a test has passed follows from the elements alone. The format has no field for the place of an error, so that comes from the
-//! stack trace. It only tells failures apart.
+//! Whether a test has passed follows from the elements alone. The format has no field for the place of an
+//! error, so that comes from the stack trace. It serves only to distinguish the ways in which a test fails.
 
 use std::sync::LazyLock;
 
 use anyhow::{Result, ensure};
-use labrys_checker::failure::gist;
+use labrys_checker::failure::slug;
 use labrys_checker::observer::CommandFailure;
 use labrys_sanitize::secrets;
 use regex::Regex;
@@ -14,7 +14,8 @@ use roxmltree::{Document, Node};
 
 use crate::under_test::{is_pytest, starts_tests_of_node};
 
-/// The last two are those of a test that Maven or nextest has repeated until it passed. What it saw the first time has still happened.
+/// The elements that mark a failed test. Maven and nextest write the last two for a test that passed on a
+/// retry. Its first failure still counts.
 const FAILURES: [&str; 4] = ["failure", "error", "flakyFailure", "flakyError"];
 
 /// Marks the frames that are not in the user's code. They change with the versions of libraries, and with timing.
@@ -31,10 +32,11 @@ const LIBRARIES: [&str; 10] = [
     "at org.apache.maven.",
 ];
 
-/// Further frames go into a checksum, to keep a waiver short.
+/// The number of stack frames that identify an error by name. Further frames go into a checksum, to keep a
+/// waiver short.
 const NAMED_FRAMES: usize = 3;
 
-/// A message becomes a headline. The log has the rest.
+/// Maximum length of a test's message, which reports use as a headline. The log has the rest.
 const MAX_MESSAGE_CHARS: usize = 300;
 
 /// The results of one execution of a command.
@@ -114,7 +116,7 @@ pub(super) fn is_only_a_runner(words: &[String]) -> bool {
     }
 }
 
-/// Returns `None` if nothing tells the error from others.
+/// Describes a failed test. Returns `None` if its error has neither a kind nor a location to identify it.
 fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
     let trace: String = error.descendants().filter(Node::is_text).filter_map(|node| node.text()).collect();
     let message = secrets::mask(match error.attribute("message") {
@@ -126,7 +128,7 @@ fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
     let place = match place(&trace) {
         Some(place) => place,
         None if ["", "test-failed"].contains(&&*kind) => return None,
-        None => gist(&message),
+        None => slug(&message),
     };
     let lines = Vec::from_iter(message.lines().map(str::trim).filter(|line| !line.is_empty()));
     Some(CommandFailure::Test {
@@ -161,7 +163,7 @@ fn kind(error: Node<'_, '_>, message: &str, trace: &str) -> String {
         _ if message.starts_with("assert ") => return "AssertionError".to_owned(),
         _ => CLASS.captures(message),
     };
-    found.map_or_else(|| gist(message), |class| class[1].to_owned())
+    found.map_or_else(|| slug(message), |class| class[1].to_owned())
 }
 
 /// Returns the frames in the user's code, e.g. `test_shop.py:12+helpers.py:3`. Their directories differ between machines.

@@ -78,7 +78,7 @@ pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'sta
         check_run(&config, &History::new(events.to_vec()).unwrap(), Budget::unlimited()).unwrap()
     };
     let verdict = check(&events);
-    // `--fail-fast` relies on this.
+    // No prefix of the history may be invalid unless the whole is. `--fail-fast` relies on this.
     if verdict.validity != Validity::Invalid {
         for length in [events.len() / 7, events.len() / 2] {
             assert_ne!(check(&events[..length]).validity, Validity::Invalid, "{length} events of {config:?}");

@@ -6,26 +6,27 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::config::{ConfigError, invalid};
-use crate::under_test::Place;
+use crate::under_test::CommandDirectory;
 
 /// When a command runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// One of these runs before all others, without faults.
     First,
-    /// Again and again, beside others of its kind.
+    /// Repeatedly, concurrently with others of its kind.
     Parallel,
-    /// Again and again, beside no other driver.
+    /// Repeatedly, while no other driver runs.
     Serial,
     /// Once, as the only driver of its run.
     Singleton,
-    /// Again and again, beside any driver.
+    /// Repeatedly, concurrently with any driver.
     Anytime,
     /// After the recovery.
     Eventually,
-    /// After the recovery, if no other command was cut off.
+    /// After the recovery, if no other command timed out.
     Finally,
-    /// A command that is not of a template: twice without faults, then like `Serial`, and after the recovery.
+    /// A command that is not part of a template: twice without faults, then like `Serial`, and after the
+    /// recovery.
     Plain,
     /// The command of `--finally`. Like `Finally`, but it must show that it has examined something.
     Check,
@@ -50,10 +51,11 @@ pub(super) struct Command {
     pub node: Option<usize>,
 }
 
-/// Returns the templates that have a command for the time of the faults: the `places`, and each directory in them.
-pub(super) fn templates(places: &[Place]) -> anyhow::Result<Vec<Vec<Command>>> {
+/// Returns the templates in `places` and their immediate subdirectories. Omits those without a command that
+/// runs during the faults.
+pub(super) fn templates(places: &[CommandDirectory]) -> anyhow::Result<Vec<Vec<Command>>> {
     let mut templates: BTreeMap<PathBuf, Vec<Command>> = BTreeMap::new();
-    for Place { node, path, content: place } in places {
+    for CommandDirectory { node, path, content: place } in places {
         let directories = names_in(place)?.into_iter().filter(|name| {
             place.join(name).is_dir() && !name.starts_with("helper_") && !name.starts_with(['_', '.'])
         });

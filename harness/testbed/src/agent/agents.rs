@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use labrys_host::DaemonSpec;
 use labrys_nemesis::{
-    ClientError, Effect, Entry, Failure, Fault, FaultReport, Journal, JournalError, NodeFailure, Nodes,
-    Observation, Request, RunTag, Step,
+    ClientError, Effect, Entry, Failure, Fault, FaultReport, InjectionPhase, Journal, JournalError,
+    NodeFailure, Nodes, Observation, Request, RunTag,
 };
 
 use super::connection::{AgentConnection, CallError};
@@ -27,7 +27,7 @@ pub struct Agents {
     journal: Mutex<Journal>,
     /// For each fault, the nodes on which it is, or may be, in effect.
     applied: Mutex<BTreeMap<u64, BTreeSet<String>>>,
-    /// A reboot excludes all other requests, whose outcome it would leave unknown.
+    /// Held exclusively during a reboot, which would leave the outcome of any concurrent request unknown.
     turn: RwLock<()>,
 }
 
@@ -87,7 +87,7 @@ impl Agents {
     fn broadcast(
         &self,
         nodes: &BTreeSet<String>,
-        step: Step,
+        step: InjectionPhase,
         request: &Request,
     ) -> Vec<(String, AgentResult)> {
         let agents = self.agents.iter().filter(|(node, _)| nodes.contains(*node));
@@ -99,7 +99,7 @@ impl Agents {
     pub(super) fn apply(&self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
         self.journal(&Entry::Intent { fault_id, resolved: resolved.clone() })?;
         let request = Request::Apply { fault_id, resolved: resolved.clone() };
-        let result = self.broadcast(&self.all(), Step::Apply, &request);
+        let result = self.broadcast(&self.all(), InjectionPhase::Apply, &request);
         let is_applied =
             |result: &AgentResult| result.as_ref().map_or_else(|error| error.may_be_applied, |_| true);
         let on_nodes = result.iter().filter(|(_, result)| is_applied(result)).map(|(node, _)| node.clone());
@@ -132,7 +132,7 @@ impl Agents {
         let Some(nodes) = lock(&self.applied).get(&fault_id).cloned() else {
             return Ok(FaultReport { fault_id, ..FaultReport::default() });
         };
-        let result = self.broadcast(&nodes, Step::Undo, &Request::Undo { fault_id });
+        let result = self.broadcast(&nodes, InjectionPhase::Undo, &Request::Undo { fault_id });
         let (mut report, failures) = merge_results(fault_id, result);
         self.add_early_ends(&nodes, &mut report);
         if failures.is_empty() {
@@ -148,7 +148,7 @@ impl Agents {
     }
 
     pub(super) fn undo_all(&self) -> Result<Vec<FaultReport>, ClientError> {
-        let result = self.broadcast(&self.all(), Step::Undo, &Request::UndoAll);
+        let result = self.broadcast(&self.all(), InjectionPhase::Undo, &Request::UndoAll);
         let mut applied = lock(&self.applied);
         let mut known: Vec<FaultReport> = Vec::new();
         // If an agent cannot list the faults it left behind, all faults on its node count as left behind.
@@ -190,7 +190,7 @@ impl Agents {
 
     /// Sends all daemon specs to every agent, because every agent also receives the faults that name other nodes.
     pub(super) fn set_daemons(&self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
-        let result = self.broadcast(&self.all(), Step::Apply, &Request::SetDaemons { daemons });
+        let result = self.broadcast(&self.all(), InjectionPhase::Apply, &Request::SetDaemons { daemons });
         let failed = result.into_iter().find_map(|(node, result)| Some((node, result.err()?)));
         failed.map_or(Ok(()), |(node, error)| Err(refused(format!("{node}: {}", error.failure))))
     }
@@ -223,7 +223,7 @@ impl FaultLink for Agents {
 }
 
 /// Sends `request` to one agent, and waits for its response.
-fn ask(agent: &AgentConnection, step: Step, request: &Request) -> AgentResult {
+fn ask(agent: &AgentConnection, step: InjectionPhase, request: &Request) -> AgentResult {
     match agent.call(Work::Nemesis(request.clone())) {
         Ok(Response::Nemesis(outcome)) => outcome.map_err(|failure| {
             let may_be_applied = !failure.left_behind.is_empty();

@@ -1,4 +1,4 @@
-//! Notices that the machine has restarted, and restarts it.
+//! Detects and triggers reboots of this machine.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -9,7 +9,7 @@ use crate::lifecycle::{DAEMON, LIFECYCLE};
 use crate::namespaces::namespace_inode;
 use crate::process;
 
-/// The file in a node's directory that has the [`current`] boot of its last agent.
+/// The file in a node's directory that stores the boot ID (see [`current`]) under which its last agent ran.
 const FILE: &str = "boot.txt";
 
 /// Returns a text that changes whenever the machine restarts, even if it is a container.
@@ -17,8 +17,8 @@ pub(super) fn current() -> io::Result<String> {
     Ok(format!("{} {}", boot_id()?, process::start_ticks(1).unwrap_or(0)))
 }
 
-/// Returns whether the machine has restarted since an agent has last used `directory`. If so, forgets that agent's processes, because others
-/// may have their identities now.
+/// Returns whether the machine has rebooted since an agent last used `directory`. If so, discards that
+/// agent's process records, because their PIDs may have been reused.
 pub(super) fn forget_earlier(directory: &Path) -> io::Result<bool> {
     let current = current()?;
     let has_restarted = fs::read(directory.join(FILE)).is_ok_and(|earlier| earlier != current.as_bytes());
@@ -30,7 +30,7 @@ pub(super) fn forget_earlier(directory: &Path) -> io::Result<bool> {
     Ok(has_restarted)
 }
 
-/// Records the current boot durably, and ends a line that a restart may have torn.
+/// Records the current boot ID durably, and terminates a line that a reboot may have left incomplete.
 pub(super) fn record(directory: &Path, has_restarted: bool) -> io::Result<()> {
     if has_restarted {
         File::options().create(true).append(true).open(directory.join(LIFECYCLE))?.write_all(b"\n")?;
@@ -41,6 +41,7 @@ pub(super) fn record(directory: &Path, has_restarted: bool) -> io::Result<()> {
 
 /// Returns whether this is a whole machine, and not a container on somebody else's kernel.
 pub(super) fn has_own_kernel() -> bool {
+    /// The inode of the initial PID namespace, from Linux's `proc_ns.h`.
     const PROC_PID_INIT_INO: u64 = 0xEFFF_FFFC;
     namespace_inode(Path::new("/proc/self/ns/pid")).is_ok_and(|inode| inode == PROC_PID_INIT_INO)
 }
@@ -50,7 +51,7 @@ pub(super) fn reboot(directory: &Path) -> io::Result<()> {
     if !has_own_kernel() {
         return Err(io::Error::other("this is a container"));
     }
-    // These files have the node's crashes so far.
+    // Sync the record of the node's crashes, so that it survives the reboot.
     for file in [LIFECYCLE, super::VANISHED, "."].map(|name| directory.join(name)) {
         if file.exists() {
             File::open(file)?.sync_all()?;

@@ -20,15 +20,17 @@ use labrys_nemesis::machine_clock::restore;
 use labrys_nemesis::{Engine, Family, Journal, JournalError, RunTag, Timeouts, firewall_traces};
 
 use super::protocol::{
-    AgentSetup, CleanupReport, FromAgent, HostFailure, MAXIMUM_LINE_BYTES, Response, ToAgent, Work, line,
+    AgentSetup, CleanupReport, FromAgent, HostFailure, MAX_LINE_BYTES, Response, ToAgent, Work, line,
     read_line,
 };
 use super::{AGENT_MARKER, IDENTITY, JOURNAL, ThisMachine, attach, boot, machine};
 use crate::LocalHost;
 use crate::process::{self, eventually};
 
+/// Time between SIGTERM and SIGKILL. It is short, because the run is over and cleanup waits for it.
 const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Time for killed processes to exit. It can be generous, because the wait ends as soon as they do.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for an agent to exit on request before it is killed. The agent may first have to wait for one heartbeat timeout, in case a
@@ -186,7 +188,7 @@ pub fn serve_healing(
     loop {
         output.write_all(line(&response)?.as_bytes())?;
         output.flush()?;
-        let Some(request) = read_line(&mut input, MAXIMUM_LINE_BYTES)? else { return Ok(()) };
+        let Some(request) = read_line(&mut input, MAX_LINE_BYTES)? else { return Ok(()) };
         response = match serde_json::from_str(&request)? {
             Work::Host(work) if !work.is_mutating() => {
                 Response::Host(machine::on_machine(&files, work).map_err(HostFailure::from))
@@ -216,7 +218,7 @@ fn stop_agent(directory: &Path, force: bool) -> Result<CleanupReport> {
     let Some(mut stream) = attach::connect(directory)? else { return Ok(CleanupReport::default()) };
     stream.set_read_timeout(Some(EXIT_TIMEOUT)).context("asking the agent to exit")?;
     let sent = line(&ToAgent::Heal { force }).and_then(|line| stream.write_all(line.as_bytes()));
-    let reply_line = sent.and_then(|()| read_line(&mut BufReader::new(&stream), MAXIMUM_LINE_BYTES));
+    let reply_line = sent.and_then(|()| read_line(&mut BufReader::new(&stream), MAX_LINE_BYTES));
     match reply_line.ok().flatten().and_then(|text| serde_json::from_str(&text).ok()) {
         Some(FromAgent::Healed(report)) => Ok(report),
         Some(FromAgent::Refused { reason }) => bail!("{}: {reason}", directory.display()),

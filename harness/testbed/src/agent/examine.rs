@@ -20,10 +20,11 @@ use crate::namespaces::status_mask;
 use crate::probe::{Probe, ProbeResult, enough, missing, probe};
 use crate::{LocalHost, process, sockets};
 
-/// With less free space, a node's errors may be the disk's. etcd allocates this much at a time.
+/// Minimum free disk space. With less, a full disk could cause a node's errors. etcd allocates this much at a
+/// time.
 pub(super) const MIN_FREE_MIB: u64 = 64;
 
-/// Two lost SYNs take three seconds.
+/// Timeout of a test connection. It allows for two lost SYNs, which take three seconds.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 
 const BECOME_ROOT: &str = "set `sudo = true` or `user = \"root\"` in hosts.toml";
@@ -50,7 +51,7 @@ pub struct Needs {
 /// Something that only some faults need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Feature {
-    /// A firewall with such rules.
+    /// A firewall that supports this kind of rule.
     Rule(RuleKind),
     /// Fault-injecting disks.
     Fuse,
@@ -60,12 +61,12 @@ pub enum Feature {
     Reboot,
 }
 
-/// What an agent has found.
+/// The results of an agent's preflight checks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Examination {
-    /// What stays as it is until somebody installs something.
+    /// Checks of installed programs and features, for which waiting does not help.
     pub equipment: Vec<Probe>,
-    /// What can change at any time.
+    /// Checks of transient state, such as free ports and disk space.
     pub condition: Vec<Probe>,
     pub programs: BTreeMap<String, PathBuf>,
     pub firewall: Firewall,
@@ -150,7 +151,8 @@ fn examine_firewall(host: &LocalHost, needs: &Needs, found: &mut Examination) {
     };
     found.equipment.push(probe("firewall", PURPOSE, is_required, Ok(name.to_owned())));
     let try_each = || {
-        // In a namespace of their own, the trials cannot leave a rule behind. Without the right to one, the first fault is the trial.
+        // Try the rules in a new network namespace, so that none can be left behind. If that is not
+        // permitted, the first fault will show whether they work.
         if unshare(CloneFlags::CLONE_NEWNET).is_err() {
             return;
         }

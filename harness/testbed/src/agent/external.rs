@@ -16,10 +16,10 @@ pub const VANISHED: &str = "vanished.jsonl";
 /// The file that lists the processes which were watched, for an agent that takes over.
 pub(super) const WATCHED: &str = "watched.jsonl";
 
-/// A fifth of the time after which systemd restarts a service.
+/// A fifth of systemd's default restart delay, so that an exit is seen before the restart.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The thread that watches.
+/// The thread that polls the process.
 pub(super) struct Watch {
     stop: Sender<()>,
     thread: JoinHandle<()>,

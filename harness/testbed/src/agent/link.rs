@@ -12,7 +12,7 @@ use super::gate::{Gate, Guard};
 use super::protocol::{FromAgent, line};
 use crate::process::lock;
 
-/// A peer that accepts no data for this long is considered gone.
+/// A peer that accepts no data for this long is considered gone. It is below the default heartbeat timeout.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]

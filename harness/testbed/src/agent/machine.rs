@@ -19,6 +19,7 @@ use super::{AGENT_MARKER, RemotePeer};
 use crate::LocalHost;
 use crate::process;
 
+/// Keeps a response, in base64, well below the protocol's maximum line length.
 const MAX_READ_BYTES: u64 = 1 << 20;
 
 pub(super) fn local_host(setup: &AgentSetup) -> anyhow::Result<LocalHost> {

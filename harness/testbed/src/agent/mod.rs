@@ -50,7 +50,7 @@ use crate::running_process::AGENT_MARKER;
 pub use agents::Agents;
 pub use attach::{attach, take_listener};
 pub use cleanup::{heal, serve_healing};
-pub use connection::Absence;
+pub use connection::MachineOutage;
 pub(crate) use connection::{AgentConnection, CONNECT_TIMEOUT, CallError, Channel, ConnectError, Transport};
 pub use external::VANISHED;
 pub use protocol::CleanupReport;
@@ -59,7 +59,8 @@ pub use serve::serve;
 pub use system_clock::ThisMachine;
 pub(crate) use watchdog::Watchdog;
 
-/// An agent cleans up and exits after this long without a heartbeat.
+/// An agent cleans up and exits after this long without a heartbeat. A shorter time would undo faults sooner
+/// after the harness dies, but leave less time to reconnect.
 pub(crate) const HEARTBEAT_TIMEOUT_MS: u64 = 10_000;
 
 /// The agent's files in the node's directory.

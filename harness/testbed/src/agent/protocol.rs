@@ -5,7 +5,7 @@
 //! acknowledges the responses up to the request ID `received`. The agent then discards those responses, and rejects their requests if
 //! they arrive again.
 //!
-//! Neither end buffers a line longer than [`MAXIMUM_LINE_BYTES`].
+//! Neither end buffers a line longer than [`MAX_LINE_BYTES`].
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, ErrorKind, Read};
@@ -22,12 +22,13 @@ use super::examine::Needs;
 use crate::RunningProcess;
 
 /// Maximum line length: 16 MiB, as in the nemesis protocol.
-pub const MAXIMUM_LINE_BYTES: u64 = 16 << 20;
+pub const MAX_LINE_BYTES: u64 = 16 << 20;
 
 /// The settings that the harness sends in the handshake. The agent also stores them in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentSetup {
-    /// The version of Labrys. A release for another architecture may have another one, and then refuses.
+    /// The harness's version of Labrys. An agent from the release for another architecture refuses if its own
+    /// differs.
     pub version: String,
     pub run_tag: RunTag,
     pub node: String,
@@ -70,7 +71,8 @@ pub enum Work {
     Nemesis(Request),
     Host(HostWork),
     Preflight(PreflightWork),
-    // Restarts the machine if it is still in this boot. So the response comes from the next agent, to which the request is sent again.
+    // Reboots the machine if its boot ID is still `boot`. The request is resent after the reboot, and the new
+    // agent responds.
     Reboot { boot: String },
     // Sent by the harness at the end of the run: clean up and exit. With `remove`, also delete the node's directory.
     ShutDown { remove: bool },
@@ -82,7 +84,7 @@ pub enum Work {
 pub enum PreflightWork {
     // Returns an `Examination`.
     Examine(Needs),
-    // Greets on exactly these ports from now on.
+    // Listens on exactly these ports, and answers each connection with the agent's greeting.
     Greet { ports: Vec<u16> },
     // Returns the result of `reach`.
     Reach { address: SocketAddr, greeting: String },

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::process::lock;
 
+/// How often the idle timeout is checked. It only needs to be small compared with that timeout.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Closes a connection that has been idle for too long.

@@ -36,7 +36,7 @@ pub struct OwnMounts {
 }
 
 impl OwnMounts {
-    /// Fails outside a test's namespaces and the deterministic supervisor.
+    /// Fails unless this process is in a test's namespaces or in the simulator.
     pub fn of_this_process() -> Result<OwnMounts> {
         let has_user_namespace = labrys_simulator::control::is_inside()
             || test_namespaces()?

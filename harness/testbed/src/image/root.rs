@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat, openat2};
 use rustix::io::Errno;
 
-/// The size up to which [`Root::read`] reads a file.
+/// The size up to which [`Root::read`] reads a file. It bounds the memory that an untrusted image can make us
+/// use.
 const MAX_READ_BYTES: u64 = 1 << 20;
 
 /// A directory with untrusted content. The kernel resolves `..` and symbolic links in it as if it were `/` (openat2(2)).

@@ -91,7 +91,8 @@ fn installation(directory: &Path, programs: &[Program], is_verified: bool) -> St
     let mut script = String::new();
     for program @ Program { name, sum, length_bytes, .. } in programs {
         let file = program.on(directory).display().to_string();
-        // Each run looks for damage, so that uses a CRC, which is many times cheaper than SHA-256.
+        // Every run checks the cached programs for corruption, so use a CRC, which is many times cheaper than
+        // SHA-256.
         let is_intact = if is_verified {
             "true"
         } else {

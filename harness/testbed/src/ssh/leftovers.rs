@@ -1,4 +1,4 @@
-//! Fetches what a run has on its machines: when it ends, or later if it could not.
+//! Downloads a run's files from its machines, when the run ends or during a later cleanup.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use super::programs::programs;
 use super::transport::SshTransport;
 use super::{SYSTEM_DIRECTORY, SshTestbedConfig, agent_arguments};
 use crate::TestbedNode;
-use crate::agent::protocol::{CleanupReport, MAXIMUM_LINE_BYTES, Response, Work, line, read_line};
+use crate::agent::protocol::{CleanupReport, MAX_LINE_BYTES, Response, Work, line, read_line};
 use crate::agent::{CONNECT_TIMEOUT, CallError, Caller, Channel, Transport, Watchdog};
 use crate::disks::DATA_DIRECTORIES;
 use crate::process::{free_mib, in_parallel};
@@ -26,17 +26,19 @@ use labrys_inventory::is_shell_safe;
 /// then repeated from its journal.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// A node's data, or one of its logs, may take this part of the free space here. The nodes of a run are downloaded at the same time.
+/// A node's data, or one of its logs, may take the local free space divided by this. That leaves room for the
+/// other nodes, which are downloaded at the same time.
 const PARTS_OF_FREE_SPACE: u64 = 10;
 
-/// Where a run keeps what concerns its machines.
+/// The local paths at which a run keeps its machines' state and files.
 #[derive(Clone, Debug)]
 pub struct LocalFiles {
     /// The journal of faults, whose first entry names the machines.
     pub journal: PathBuf,
-    /// The directory that gets one for each node.
+    /// The directory with one subdirectory per node.
     pub nodes: PathBuf,
-    /// The directory that has a file for each node whose machine may still have something of the run. It is removed with the last.
+    /// A directory with a marker file for each node whose machine may still hold files of the run. It is
+    /// removed with the last marker.
     pub unfetched: PathBuf,
 }
 
@@ -46,7 +48,7 @@ impl LocalFiles {
         fs::write(self.unfetched.join(node), "")
     }
 
-    /// If this fails, the node is only fetched once more.
+    /// Removes a node's marker. Errors are ignored, because they only cause another download.
     pub(super) fn mark_fetched(&self, node: &str) {
         let _ = fs::remove_file(self.unfetched.join(node)).and_then(|()| fs::remove_dir(&self.unfetched));
     }
@@ -107,14 +109,14 @@ fn download_file(agent: &impl Caller, path: &Path, start: u64, to: &Path) -> Res
     file.set_len(length).map_err(failed)
 }
 
-/// How [`heal_machines`] works.
+/// Options of [`heal_machines`].
 #[derive(Clone, Copy, Default)]
 pub struct Healing<'a> {
     /// Whether to end a run that is still active.
     pub force: bool,
     /// Where to move the files that the run has left on the machines.
     pub fetch_to: Option<&'a LocalFiles>,
-    /// Whether the nodes' data is among them.
+    /// Whether to download the nodes' data too.
     pub with_data: bool,
     /// Whether to leave out the machines that are known to be clean.
     pub only_unfetched: bool,
@@ -182,8 +184,8 @@ struct Healer<'a> {
 
 impl Healer<'_> {
     fn receive(&self) -> io::Result<Response> {
-        let text = read_line(&mut *self.reader.borrow_mut(), MAXIMUM_LINE_BYTES)?
-            .ok_or(ErrorKind::ConnectionAborted)?;
+        let text =
+            read_line(&mut *self.reader.borrow_mut(), MAX_LINE_BYTES)?.ok_or(ErrorKind::ConnectionAborted)?;
         self.watchdog.record_activity();
         Ok(serde_json::from_str(&text)?)
     }

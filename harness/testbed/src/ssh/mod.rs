@@ -29,11 +29,11 @@ use serde::{Deserialize, Serialize};
 use super::TestbedNode;
 use crate::agent::examine::{Examination, Needs};
 use crate::agent::protocol::{AgentSetup, PreflightWork, Response, Work};
-use crate::agent::{Absence, AgentConnection, Agents, Caller, HEARTBEAT_TIMEOUT_MS, VANISHED};
+use crate::agent::{AgentConnection, Agents, Caller, HEARTBEAT_TIMEOUT_MS, MachineOutage, VANISHED};
 use crate::lifecycle::lines_of;
 use crate::probe::Diagnosis;
 use crate::process::in_parallel;
-use preflight::Findings;
+use preflight::HostChecks;
 use transport::SshTransport;
 
 pub use labrys_inventory::{Inventory, Login, Machine};
@@ -45,7 +45,7 @@ pub use upload::{Upload, UploadFile};
 /// The subdirectory of a node's directory that receives the files of the system description.
 pub const SYSTEM_DIRECTORY: &str = "system";
 
-/// Time for writing all that a machine has cached, the uploaded programs included.
+/// Timeout for flushing a machine's whole page cache, including the uploaded programs.
 const SYNC_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
 
 /// The serializable description of the testbed, stored in the nemesis journal for `labrys heal`.
@@ -86,7 +86,7 @@ pub struct SshRequest<'a> {
     pub run_tag: RunTag,
     /// What each machine must have, in their order.
     pub needs: Vec<Needs>,
-    /// What they get.
+    /// The files to upload.
     pub upload: Upload<'a>,
 }
 
@@ -117,7 +117,7 @@ impl Remote {
 
 impl SshRequest<'_> {
     /// Starts an agent on each machine, and performs the preflight. Returns the machines that have answered.
-    fn connect(&self, files: Option<&LocalFiles>) -> Result<(Vec<Remote>, Findings)> {
+    fn connect(&self, files: Option<&LocalFiles>) -> Result<(Vec<Remote>, HostChecks)> {
         let SshTestbedConfig { inventory, nodes } = &self.config;
         let programs = Arc::new(programs::programs(inventory, self.upload.program)?);
         if let Some(files) = files {
@@ -163,9 +163,9 @@ impl SshRequest<'_> {
 
     /// Performs only the preflight. It leaves nothing on the machines but the programs.
     pub fn examine(&self) -> Result<Diagnosis> {
-        let (remotes, findings) = self.connect(None)?;
+        let (remotes, checks) = self.connect(None)?;
         let finished: Result<()> = in_parallel(&remotes, |remote| remote.finish(true)).into_iter().collect();
-        let diagnosis = findings.into_diagnosis();
+        let diagnosis = checks.into_diagnosis();
         if diagnosis.can_run_tests() {
             finished?;
         }
@@ -188,7 +188,7 @@ pub struct RemotePrograms {
     pub labrys: PathBuf,
     /// The nodes' program, if it was uploaded.
     pub uploaded: Option<PathBuf>,
-    /// Those of [`Needs::programs`].
+    /// The paths of [`Needs::programs`].
     pub installed: BTreeMap<String, PathBuf>,
 }
 
@@ -198,7 +198,7 @@ impl SshTestbed {
     /// # Errors
     /// [`Unavailable`] if waiting may help. The machines that have answered are cleaned up.
     pub fn build(request: SshRequest<'_>, files: LocalFiles) -> Result<SshTestbed> {
-        let (remotes, findings) = request.connect(Some(&files))?;
+        let (remotes, checks) = request.connect(Some(&files))?;
         let send = |Remote { agent, .. }: &Remote| {
             let sent = request.upload.send_files(agent, &agent.setup().directory.join(SYSTEM_DIRECTORY));
             sent.map_err(|error| {
@@ -206,7 +206,7 @@ impl SshTestbed {
             })
         };
         let prepared: Result<()> =
-            findings.into_result().and_then(|()| in_parallel(&remotes, send).into_iter().collect());
+            checks.into_result().and_then(|()| in_parallel(&remotes, send).into_iter().collect());
         if prepared.is_err() {
             in_parallel(&remotes, |remote| match remote.finish(true) {
                 Ok(()) => files.mark_fetched(remote.agent.name()),
@@ -290,14 +290,14 @@ impl SshTestbed {
         in_parallel(&self.remotes, sync).into_iter().collect()
     }
 
-    /// Returns a function that lists the absences of all machines so far.
-    pub fn absences(&self) -> impl Fn() -> Vec<Absence> + Send + Sync + use<> {
+    /// Returns a function that lists the unplanned outages of all machines so far.
+    pub fn outages(&self) -> impl Fn() -> Vec<MachineOutage> + Send + Sync + use<> {
         let agents = Vec::from_iter(self.remotes.iter().map(|remote| remote.agent.clone()));
         move || {
-            let mut absences = broken_tunnels();
-            absences.retain(|absence| !agents.iter().any(|agent| agent.was_rebooted_at(absence)));
-            absences.extend(agents.iter().flat_map(AgentConnection::absences));
-            absences
+            let mut outages = broken_tunnels();
+            outages.retain(|outage| !agents.iter().any(|agent| agent.was_rebooted_at(outage)));
+            outages.extend(agents.iter().flat_map(AgentConnection::outages));
+            outages
         }
     }
 

@@ -22,26 +22,25 @@ use crate::process::in_parallel;
 const MAX_CLOCK_SKEW_MS: u64 = 500;
 
 #[derive(Default)]
-pub(super) struct Findings(Vec<Finding>);
+pub(super) struct HostChecks(Vec<HostCheck>);
 
-struct Finding {
+struct HostCheck {
     node: String,
     probe: Probe,
-    /// What a failure means; `None` if waiting does not help.
+    /// What to wait for if the probe failed; `None` if waiting does not help.
     obstacle: Option<Obstacle>,
 }
 
-impl Findings {
+impl HostChecks {
     fn add(&mut self, node: &str, obstacle: Option<Obstacle>, mut probe: Probe) {
         if let Some(rest) = probe.detail.strip_prefix(&format!("{node}: ")) {
             probe.detail = rest.to_owned();
         }
-        self.0.push(Finding { node: node.to_owned(), probe, obstacle });
+        self.0.push(HostCheck { node: node.to_owned(), probe, obstacle });
     }
 
     fn add_error(&mut self, remote: &Remote, error: &HostError) {
-        let detail =
-            remote.agent.absences().pop().map_or_else(|| error.to_string(), |absence| absence.reason);
+        let detail = remote.agent.outages().pop().map_or_else(|| error.to_string(), |outage| outage.reason);
         self.add(
             remote.agent.name(),
             Some(Obstacle::Unready),
@@ -49,23 +48,24 @@ impl Findings {
         );
     }
 
-    fn failures(&self) -> impl Iterator<Item = &Finding> {
-        self.0.iter().filter(|finding| finding.probe.prevents_tests())
+    fn failures(&self) -> impl Iterator<Item = &HostCheck> {
+        self.0.iter().filter(|check| check.probe.prevents_tests())
     }
 
     pub fn into_diagnosis(self) -> Diagnosis {
-        let named = |Finding { node, probe, .. }| Probe { name: format!("{node}: {}", probe.name), ..probe };
+        let named =
+            |HostCheck { node, probe, .. }| Probe { name: format!("{node}: {}", probe.name), ..probe };
         Diagnosis { probes: self.0.into_iter().map(named).collect() }
     }
 
     /// Fails with a line for each requirement that is not met.
     pub fn into_result(self) -> Result<()> {
-        let line = |Finding { node, probe, .. }: &Finding| match &probe.fix {
+        let line = |HostCheck { node, probe, .. }: &HostCheck| match &probe.fix {
             Some(fix) => format!("{node}: {}: {}. Fix: {fix}", probe.name, probe.detail),
             None => format!("{node}: {}", probe.detail),
         };
         let message = Vec::from_iter(self.failures().map(line)).join("\n");
-        match self.failures().map(|finding| finding.obstacle).min() {
+        match self.failures().map(|check| check.obstacle).min() {
             None => Ok(()),
             Some(None) => bail!(message),
             Some(Some(obstacle)) => bail!(Unavailable { obstacle, message }),
@@ -77,51 +77,51 @@ impl Findings {
 pub(super) fn perform(
     nodes: &[TestbedNode],
     connected: Vec<Result<Remote, ConnectError>>,
-) -> (Vec<Remote>, Findings) {
-    let mut findings = Findings::default();
+) -> (Vec<Remote>, HostChecks) {
+    let mut checks = HostChecks::default();
     let mut remotes = Vec::new();
     for (node, result) in nodes.iter().zip(connected) {
         let is_refused = result.as_ref().is_err_and(|error| error.is_final);
         let obstacle = if is_refused { Obstacle::Unready } else { Obstacle::Unreachable };
         let detail = result.as_ref().map(|_| format!("connected to {}, and started the agent", node.address));
-        findings.add(
+        checks.add(
             &node.name,
             Some(obstacle),
             probe("ssh", "everything", true, detail.map_err(|error| missing(&error.reason, ""))),
         );
         remotes.extend(result);
     }
-    findings.0.extend(in_parallel(&mut remotes, examine).into_iter().flat_map(|found| found.0));
-    refuse_shared_kernels(&remotes, &mut findings);
-    if findings.failures().all(|finding| finding.obstacle.is_none()) {
-        examine_network(&remotes, &mut findings);
+    checks.0.extend(in_parallel(&mut remotes, examine).into_iter().flat_map(|found| found.0));
+    refuse_shared_kernels(&remotes, &mut checks);
+    if checks.failures().all(|check| check.obstacle.is_none()) {
+        examine_network(&remotes, &mut checks);
     }
-    findings.0.sort_by_key(|finding| nodes.iter().position(|node| node.name == finding.node));
-    (remotes, findings)
+    checks.0.sort_by_key(|check| nodes.iter().position(|node| node.name == check.node));
+    (remotes, checks)
 }
 
-fn examine(remote: &mut Remote) -> Findings {
-    let mut findings = Findings::default();
+fn examine(remote: &mut Remote) -> HostChecks {
+    let mut checks = HostChecks::default();
     let asked_ms = unix_ms();
     match remote.ask(PreflightWork::Examine(remote.needs.clone())) {
         Ok(examination) => remote.examination = examination,
         Err(error) => {
-            findings.add_error(remote, &error);
-            return findings;
+            checks.add_error(remote, &error);
+            return checks;
         }
     }
     let Remote { agent, examination, .. } = remote;
-    examination.equipment.drain(..).for_each(|probe| findings.add(agent.name(), None, probe));
+    examination.equipment.drain(..).for_each(|probe| checks.add(agent.name(), None, probe));
     examination
         .condition
         .drain(..)
-        .for_each(|probe| findings.add(agent.name(), Some(Obstacle::Unready), probe));
-    findings.add(
+        .for_each(|probe| checks.add(agent.name(), Some(Obstacle::Unready), probe));
+    checks.add(
         agent.name(),
         None,
         probe("clock", "comparing logs", false, clock(asked_ms, examination.unix_ms, unix_ms())),
     );
-    findings
+    checks
 }
 
 /// The machine has read its clock between the question and the answer, so only a reading outside that interval proves a skew.
@@ -138,7 +138,7 @@ fn clock(asked_ms: u64, read_ms: u64, answered_ms: u64) -> ProbeResult {
 }
 
 /// A reboot must hit neither this machine nor a second node.
-fn refuse_shared_kernels(remotes: &[Remote], findings: &mut Findings) {
+fn refuse_shared_kernels(remotes: &[Remote], checks: &mut HostChecks) {
     let mut seen = Vec::from_iter(crate::identity::boot_id());
     for remote in remotes.iter().filter(|remote| remote.needs.features.contains(&(Feature::Reboot, true))) {
         let Some(boot_id) = &remote.examination.boot_id else { continue };
@@ -147,7 +147,7 @@ fn refuse_shared_kernels(remotes: &[Remote], findings: &mut Findings) {
                 "it shares its kernel with this machine or another node",
                 "remove `reboot` from hosts.toml",
             );
-            findings.add(
+            checks.add(
                 remote.agent.name(),
                 None,
                 probe("kernel", "`reboot` in hosts.toml", true, Err(problem)),
@@ -157,23 +157,23 @@ fn refuse_shared_kernels(remotes: &[Remote], findings: &mut Findings) {
     }
 }
 
-fn examine_network(remotes: &[Remote], findings: &mut Findings) {
-    let greet = |findings: &mut Findings, ports_of: fn(&Remote) -> Vec<u16>| {
+fn examine_network(remotes: &[Remote], checks: &mut HostChecks) {
+    let greet = |checks: &mut HostChecks, ports_of: fn(&Remote) -> Vec<u16>| {
         let results =
             in_parallel(remotes, |remote| remote.ask::<()>(PreflightWork::Greet { ports: ports_of(remote) }));
         for (remote, result) in remotes.iter().zip(results) {
-            result.unwrap_or_else(|error| findings.add_error(remote, &error));
+            result.unwrap_or_else(|error| checks.add_error(remote, &error));
         }
     };
-    greet(findings, |remote| remote.needs.ports.iter().copied().collect());
+    greet(checks, |remote| remote.needs.ports.iter().copied().collect());
     for (remote, result) in remotes.iter().zip(in_parallel(remotes, |remote| reachability(remote, remotes))) {
-        findings.add(
+        checks.add(
             remote.agent.name(),
             Some(Obstacle::Unready),
             probe("network", "clients and peers", true, result),
         );
     }
-    greet(findings, |_| Vec::new());
+    greet(checks, |_| Vec::new());
 }
 
 fn reachability(target: &Remote, all: &[Remote]) -> ProbeResult {

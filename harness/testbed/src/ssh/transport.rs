@@ -43,7 +43,7 @@ pub(super) struct SshTransport {
     /// The programs to upload. The first one is executed.
     programs: Arc<Vec<Program>>,
     arguments: Vec<String>,
-    /// Whether the machine has had intact programs.
+    /// Whether an earlier connection has verified the programs' checksums.
     is_verified: AtomicBool,
     greeting: OnceLock<Greeting>,
 }

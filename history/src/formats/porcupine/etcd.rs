@@ -35,7 +35,7 @@ pub(super) struct Requests {
 }
 
 /// A micro-operation of a request: `[f key value]`.
-type Step = [Value; 3];
+type EtcdMicroOp = [Value; 3];
 
 pub(super) fn is_request(input: &Value) -> bool {
     ["Type", "Range", "Txn"].iter().all(|name| input.get(name).is_some())
@@ -88,7 +88,7 @@ impl Requests {
         request: &Value,
         response: &Value,
         kind: EventKind,
-    ) -> Result<Vec<Step>, String> {
+    ) -> Result<Vec<EtcdMicroOp>, String> {
         let (transaction, response) = (field(request, "Txn"), field(response, "Txn"));
         let conditions = elements(transaction, "Conditions");
         let (success, failure) =
@@ -123,7 +123,7 @@ impl Requests {
         Ok(steps)
     }
 
-    fn steps_of_operation(&mut self, operation: &Value, result: &Value, steps: &mut Vec<Step>) {
+    fn steps_of_operation(&mut self, operation: &Value, result: &Value, steps: &mut Vec<EtcdMicroOp>) {
         match text(operation, "Type") {
             "put-operation" => {
                 let put = field(operation, "Put");
@@ -146,7 +146,7 @@ impl Requests {
 
     /// Returns a read for each key that a range request returned. A request for a single key always gives one read, of nil if the key is
     /// absent.
-    fn steps_of_range(&mut self, range: &Value, response: &Value) -> Vec<Step> {
+    fn steps_of_range(&mut self, range: &Value, response: &Value) -> Vec<EtcdMicroOp> {
         let read = |key: &Value, value: Value| [Value::keyword("r"), key.clone(), value];
         let (found, is_single) = (elements(response, "KVs"), text(range, "End").is_empty());
         self.is_lossy |= !is_single || found.iter().any(|found| !is_zero(field(found, "ModRevision")));
@@ -196,7 +196,7 @@ fn outcome(response: &Value) -> (EventKind, Option<Value>) {
 
 /// Builds the operation that consists of `steps`.
 fn record(
-    steps: Vec<Step>,
+    steps: Vec<EtcdMicroOp>,
     (kind, error): (EventKind, Option<Value>),
     process: Option<Process>,
     call_ns: u64,

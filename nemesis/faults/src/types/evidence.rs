@@ -214,7 +214,7 @@ impl Observation {
                 format!("{node}: refused memory {times} times")
             }
             Effect::DiskNeverWritten => format!(
-                "{node} wrote next to nothing to its disk: keep its files in {{data}}, or cut the power later"
+                "{node} wrote almost nothing to its disk: keep its files in {{data}}, or cut the power later"
             ),
             Effect::RulesDisturbed => format!("another program changed the firewall of {node}"),
             Effect::CutCrossed { from } => {
@@ -296,7 +296,7 @@ const VERBS: [(&str, fn(&Effect) -> bool); 7] = [
     }),
 ];
 
-/// A short summary: `12 packets dropped`, `stopped n2`, `killed n1 n3`, or `no effect seen`.
+/// A short summary: `12 packets dropped`, `stopped n2`, `killed n1 n3`, or `no affected packet, process or file was observed`.
 impl fmt::Display for Evidence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
@@ -351,8 +351,14 @@ impl fmt::Display for Evidence {
             Effect::CommandFailed { detail, .. } => Some(detail.clone()),
             _ => None,
         }));
-        formatter
-            .write_str(if parts.is_empty() { "no effect seen".to_owned() } else { parts.join(", ") }.as_str())
+        formatter.write_str(
+            if parts.is_empty() {
+                "no affected packet, process or file was observed".to_owned()
+            } else {
+                parts.join(", ")
+            }
+            .as_str(),
+        )
     }
 }
 
@@ -360,7 +366,7 @@ impl fmt::Display for Evidence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[allow(missing_docs, reason = "named after the methods of an injector")]
-pub enum Step {
+pub enum InjectionPhase {
     Prepare,
     Apply,
     Verify,
@@ -368,14 +374,14 @@ pub enum Step {
     VerifyUndone,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for InjectionPhase {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Step::Prepare => "prepare",
-            Step::Apply => "apply",
-            Step::Verify => "verify",
-            Step::Undo => "undo",
-            Step::VerifyUndone => "verify undone",
+            InjectionPhase::Prepare => "prepare",
+            InjectionPhase::Apply => "apply",
+            InjectionPhase::Verify => "verify",
+            InjectionPhase::Undo => "undo",
+            InjectionPhase::VerifyUndone => "verify undone",
         })
     }
 }
@@ -385,7 +391,7 @@ impl fmt::Display for Step {
 #[allow(missing_docs, reason = "self-explanatory fields")]
 pub struct NodeFailure {
     pub node: String,
-    pub step: Step,
+    pub step: InjectionPhase,
     pub detail: String,
 }
 
@@ -408,11 +414,11 @@ mod tests {
         let clock = |to_us| Effect::ClockWrong { from_us: 7, to_us, within_us: 10 };
         let early = Effect::EndedEarly { by: "somebody".to_owned(), earlier_ms: 4_200 };
         for (observation, took_effect, summary) in [
-            (vec![], false, "no effect seen"),
+            (vec![], false, "no affected packet, process or file was observed"),
             (
                 vec![("n1", Effect::LinkAffected { from: "n2".to_owned() }), ("n1", dropped(0))],
                 false,
-                "no effect seen",
+                "no affected packet, process or file was observed",
             ),
             (
                 vec![

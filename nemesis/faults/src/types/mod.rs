@@ -20,7 +20,7 @@ mod trigger;
 
 pub use clock::{ClockChange, HOUR_MS, MAX_DRIFT_PERCENT, why_unsupported_by_machine_clock};
 pub use disk::{DiskFault, DiskKind, Lost, PointAction, PowerLoss};
-pub use evidence::{Effect, Evidence, Limit, LimitMechanism, NodeFailure, Observation, Step};
+pub use evidence::{Effect, Evidence, InjectionPhase, Limit, LimitMechanism, NodeFailure, Observation};
 pub use fault::{Family, Fault, Lane, Nodes};
 pub use group::{Group, largest_minority, sequence_groups};
 pub use membership::MembershipChange;

@@ -22,7 +22,7 @@ use super::state::{Programs, RunState};
 use super::step;
 use crate::poll::{Timeouts, machine_us};
 use crate::types::{
-    ActiveFault, Failure, Family, Fault, FaultReport, NodeFailure, Nodes, Outcome, Request, Step,
+    ActiveFault, Failure, Family, Fault, FaultReport, InjectionPhase, NodeFailure, Nodes, Outcome, Request,
 };
 
 /// Owns the active faults of a run. It normally acts on all nodes. In an agent, which is a nemesis process that runs on a node's own
@@ -108,7 +108,8 @@ impl Engine {
         self.run.active.insert(fault_id, fault);
 
         self.prepare(fault_id)?;
-        let mut is_applied = self.step(fault_id, Step::Apply) && self.step(fault_id, Step::Verify);
+        let mut is_applied =
+            self.step(fault_id, InjectionPhase::Apply) && self.step(fault_id, InjectionPhase::Verify);
         let evidence = self.report(fault_id).evidence;
         if let Err(error) = self.append_to_journal(&Entry::Applied { fault_id, evidence }) {
             self.record_journal_failure(fault_id, &error);
@@ -134,7 +135,7 @@ impl Engine {
 
     /// Runs the prepare step, and journals the state needed for undo before anything is changed.
     fn prepare(&mut self, fault_id: u64) -> Result<(), Failure> {
-        if !self.step(fault_id, Step::Prepare) {
+        if !self.step(fault_id, InjectionPhase::Prepare) {
             return Err(self.roll_back(fault_id));
         }
         let evidence = self.report(fault_id).evidence;
@@ -158,7 +159,7 @@ impl Engine {
         if !self.run.active.contains_key(&fault_id) {
             return Err(failure_without_faults(format!("fault {fault_id} was never applied")));
         }
-        if self.step(fault_id, Step::Undo) && self.step(fault_id, Step::VerifyUndone) {
+        if self.step(fault_id, InjectionPhase::Undo) && self.step(fault_id, InjectionPhase::VerifyUndone) {
             // The undo has succeeded even if it cannot be journalled. At worst, `heal` later tries to undo the fault again, which is
             // harmless.
             if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
@@ -265,7 +266,7 @@ impl Engine {
     }
 
     /// Runs one step of an active fault and records its observations. Returns whether it succeeded on all nodes.
-    fn step(&mut self, fault_id: u64, step: Step) -> bool {
+    fn step(&mut self, fault_id: u64, step: InjectionPhase) -> bool {
         self.run.step_began_us = machine_us();
         let Some(fault) = self.run.active.get(&fault_id) else { return false };
         let StepReport { observations, failures, daemons } = step::take(&self.run, fault, step);
@@ -292,7 +293,11 @@ impl Engine {
         tracing::warn!(fault_id, %error, "the journal cannot be written");
         if let Some(fault) = self.run.active.get_mut(&fault_id) {
             let detail = error.to_string();
-            fault.report.failures.push(NodeFailure { node: "journal".to_owned(), step: Step::Apply, detail });
+            fault.report.failures.push(NodeFailure {
+                node: "journal".to_owned(),
+                step: InjectionPhase::Apply,
+                detail,
+            });
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::PoisonError;
 
 use labrys_host::{CommandLine, DaemonSpec, MembershipCommands};
 
-use super::steps::{self, Change, Members, Role, Step};
+use super::steps::{self, Change, Members, MembershipStep, Role};
 use crate::inject::application::run;
 use crate::inject::injector::{Node, StepError, StepResult};
 use crate::inject::journal::Entry;
@@ -113,10 +113,10 @@ impl<'a> Cluster<'a> {
             let step = steps::next(members, &self.seen(members, wanted)).unless_newer(members, &lists);
             missing = step.missing();
             let taken = match &step {
-                Step::Settled => return Ok(Some(())),
-                Step::Wait(_) => Ok(()),
+                MembershipStep::Settled => return Ok(Some(())),
+                MembershipStep::Wait(_) => Ok(()),
                 _ if *mode == ChangeMode::Observe => Ok(()),
-                Step::Change(change) if *mode == ChangeMode::Concurrent => {
+                MembershipStep::Change(change) if *mode == ChangeMode::Concurrent => {
                     *mode = ChangeMode::SingleStep;
                     self.send_to_all_leaders(&leaders, change)
                 }
@@ -222,16 +222,16 @@ impl<'a> Cluster<'a> {
         self.nodes.iter().filter_map(node).collect()
     }
 
-    fn take(&self, leader: &str, step: &Step, joint: bool) -> StepResult {
+    fn take(&self, leader: &str, step: &MembershipStep, joint: bool) -> StepResult {
         let commands = self.commands(leader)?;
         let line = match step {
-            Step::Settled | Step::Wait(_) => return Ok(()),
-            Step::Start { node, id } => return self.start_as_member(node, *id),
-            Step::Add { node, id } => {
+            MembershipStep::Settled | MembershipStep::Wait(_) => return Ok(()),
+            MembershipStep::Start { node, id } => return self.start_as_member(node, *id),
+            MembershipStep::Add { node, id } => {
                 let address = &self.commands(node)?.address;
                 commands.add.filled(&[("id", &id.to_string()), ("member-address", address)])
             }
-            Step::Change(change) => line(commands, change, joint),
+            MembershipStep::Change(change) => line(commands, change, joint),
         };
         run_on(self.node.run, leader, &line).map(drop)
     }
@@ -256,7 +256,7 @@ impl<'a> Cluster<'a> {
     fn start_as_member(&self, name: &str, id: u64) -> StepResult {
         let (node, commands) = (Node::new(self.node.run, self.node.fault, name)?, self.commands(name)?);
         if node.is_held_down() {
-            return Err(format!("{name} is held down by another fault").into());
+            return Err(format!("{name} is kept stopped by another fault").into());
         }
         node.kill()?;
         empty(node.host, &commands.data_directory)?;
@@ -300,15 +300,19 @@ fn line(commands: &MembershipCommands, change: &Change, joint: bool) -> CommandL
     {
         return line.filled(&[("id", &id.to_string())]);
     }
-    let parts = [
-        (&commands.joint_promote, &change.promote),
-        (&commands.joint_remove, &change.remove),
-        (&commands.joint_demote, &change.demote),
-    ];
+    let parts =
+        [("{promoted}", &change.promote), ("{removed}", &change.remove), ("{demoted}", &change.demote)];
     let list = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
-    let parts = parts.into_iter().filter(|(_, ids)| !ids.is_empty());
-    let words = parts.map(|(word, ids)| word.replace("{ids}", &list(ids)));
-    CommandLine(commands.joint.0.iter().cloned().chain(words).collect())
+    let mut words = commands.joint.0.clone();
+    for (placeholder, ids) in parts {
+        if ids.is_empty() {
+            words.retain(|word| !word.contains(placeholder));
+        }
+        for word in &mut words {
+            *word = word.replace(placeholder, &list(ids));
+        }
+    }
+    CommandLine(words)
 }
 
 #[cfg(test)]

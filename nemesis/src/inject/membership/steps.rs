@@ -53,7 +53,7 @@ pub(super) struct Node {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum MembershipStep {
     Settled,
     Wait(String),
     /// Restart the node with an empty disk as this member.
@@ -70,32 +70,32 @@ pub(super) enum Step {
     Change(Change),
 }
 
-impl Step {
+impl MembershipStep {
     /// Turns `Settled` into `Wait` if a member on the trusted list `believed` reports a newer list. In that case `believed` may come
     /// from a deposed leader, and the newer change may still commit. The lists of non-members are ignored, because no leader will ever
     /// correct them.
-    pub fn unless_newer(self, believed: &Members, lists: &[Members]) -> Step {
+    pub fn unless_newer(self, believed: &Members, lists: &[Members]) -> MembershipStep {
         let is_of_member = |list: &&Members| believed.members.iter().any(|member| member.id == list.node);
         // A snapshot can give an unchanged list a higher index.
         let is_newer = |list: &&Members| list.index > believed.index && list.members != believed.members;
         match lists.iter().filter(is_of_member).find(is_newer) {
-            Some(newer) if self == Step::Settled => Step::in_progress(newer),
+            Some(newer) if self == MembershipStep::Settled => MembershipStep::in_progress(newer),
             _ => self,
         }
     }
 
-    fn in_progress(members: &Members) -> Step {
-        Step::Wait(format!("a change at index {} is in progress", members.index))
+    fn in_progress(members: &Members) -> MembershipStep {
+        MembershipStep::Wait(format!("a change at index {} is in progress", members.index))
     }
 
     /// Describes what remains to be done.
     pub fn missing(&self) -> String {
         match self {
-            Step::Settled => String::new(),
-            Step::Wait(what) => what.clone(),
-            Step::Start { node, id } => format!("{node} has not started as member {id}"),
-            Step::Add { node, id } => format!("{node} has not been added as member {id}"),
-            Step::Change(Change { promote, remove, demote }) => {
+            MembershipStep::Settled => String::new(),
+            MembershipStep::Wait(what) => what.clone(),
+            MembershipStep::Start { node, id } => format!("{node} has not started as member {id}"),
+            MembershipStep::Add { node, id } => format!("{node} has not been added as member {id}"),
+            MembershipStep::Change(Change { promote, remove, demote }) => {
                 let changes = [(promote, "promoted"), (remove, "removed"), (demote, "demoted")];
                 let missing = changes.into_iter().flat_map(|(ids, change)| {
                     ids.iter().map(move |id| format!("member {id} has not been {change}"))
@@ -129,9 +129,9 @@ impl Members {
 }
 
 /// Returns the next step. Removals come first, because adding a member needs a working quorum.
-pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
+pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> MembershipStep {
     if members.joint || !members.committed {
-        return Step::in_progress(members);
+        return MembershipStep::in_progress(members);
     }
     let mut change = Change::default();
     let mut newcomers = Vec::new();
@@ -144,22 +144,22 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
             (Some(member), Role::Learner) if current_role == Role::Voter => change.demote.push(member.id),
             (Some(member), Role::Voter) if current_role == Role::Learner => match node.identity {
                 Some(id) if id == member.id => change.promote.push(member.id),
-                Some(_) => return Step::Start { node: name.clone(), id: member.id },
+                Some(_) => return MembershipStep::Start { node: name.clone(), id: member.id },
                 None => {
-                    return Step::Wait(format!("{name} does not identify as member {}", member.id));
+                    return MembershipStep::Wait(format!("{name} does not identify as member {}", member.id));
                 }
             },
             (Some(_), _) => {}
         }
     }
     if change != Change::default() {
-        return Step::Change(change);
+        return MembershipStep::Change(change);
     }
-    let Some((name, node)) = newcomers.first() else { return Step::Settled };
+    let Some((name, node)) = newcomers.first() else { return MembershipStep::Settled };
     let (node_name, fresh) = ((*name).clone(), members.last_id + 1);
     match node.identity {
-        Some(id) if id == fresh => Step::Add { node: node_name, id: fresh },
-        _ => Step::Start { node: node_name, id: fresh },
+        Some(id) if id == fresh => MembershipStep::Add { node: node_name, id: fresh },
+        _ => MembershipStep::Start { node: node_name, id: fresh },
     }
 }
 
@@ -213,17 +213,17 @@ mod tests {
             self.members.role_at(&self.nodes[node].address)
         }
 
-        fn apply(&mut self, step: &Step) {
+        fn apply(&mut self, step: &MembershipStep) {
             match step {
-                Step::Settled | Step::Wait(_) => {}
-                Step::Start { node, id } => self.nodes.get_mut(node).unwrap().identity = Some(*id),
-                Step::Add { node, id } => {
+                MembershipStep::Settled | MembershipStep::Wait(_) => {}
+                MembershipStep::Start { node, id } => self.nodes.get_mut(node).unwrap().identity = Some(*id),
+                MembershipStep::Add { node, id } => {
                     assert!(*id > self.members.last_id, "an id is used again");
                     let address = self.nodes[node].address.clone();
                     self.members.members.push(Member { id: *id, address, role: "learner".to_owned() });
                     self.members.last_id = *id;
                 }
-                Step::Change(change) => {
+                MembershipStep::Change(change) => {
                     self.members.members.retain(|member| !change.remove.contains(&member.id));
                     for member in &mut self.members.members {
                         if change.promote.contains(&member.id) {
@@ -251,13 +251,17 @@ mod tests {
         let step = |old: &Cluster, other: &Members| {
             next(&old.members, &old.nodes).unless_newer(&old.members, &[old.members.clone(), other.clone()])
         };
-        assert_eq!(step(&old, &new), Step::in_progress(&new));
-        assert_eq!(step(&old, &Members { index: 1, ..new.clone() }), Step::Settled);
-        assert_eq!(step(&old, &Members { node: 4, ..new.clone() }), Step::Settled, "not a member");
-        assert_eq!(step(&old, &Members { index: 9, ..old.members.clone() }), Step::Settled, "a snapshot");
+        assert_eq!(step(&old, &new), MembershipStep::in_progress(&new));
+        assert_eq!(step(&old, &Members { index: 1, ..new.clone() }), MembershipStep::Settled);
+        assert_eq!(step(&old, &Members { node: 4, ..new.clone() }), MembershipStep::Settled, "not a member");
+        assert_eq!(
+            step(&old, &Members { index: 9, ..old.members.clone() }),
+            MembershipStep::Settled,
+            "a snapshot"
+        );
         // Changes are still requested: a correct cluster rejects unsafe ones.
         old.want("n2", Role::Out);
-        assert!(matches!(step(&old, &new), Step::Change(_)));
+        assert!(matches!(step(&old, &new), MembershipStep::Change(_)));
     }
 
     #[test]
@@ -265,15 +269,15 @@ mod tests {
         let mut cluster = cluster(3);
         cluster.want("n2", Role::Out);
         let remove = Change { remove: vec![2], ..Change::default() };
-        assert_eq!(next(&cluster.members, &cluster.nodes), Step::Change(remove.clone()));
-        cluster.apply(&Step::Change(remove));
-        assert_eq!(next(&cluster.members, &cluster.nodes), Step::Settled);
+        assert_eq!(next(&cluster.members, &cluster.nodes), MembershipStep::Change(remove.clone()));
+        cluster.apply(&MembershipStep::Change(remove));
+        assert_eq!(next(&cluster.members, &cluster.nodes), MembershipStep::Settled);
         cluster.want("n2", Role::Voter);
         let steps = [
-            Step::Start { node: "n2".to_owned(), id: 4 },
-            Step::Add { node: "n2".to_owned(), id: 4 },
-            Step::Change(Change { promote: vec![4], ..Change::default() }),
-            Step::Settled,
+            MembershipStep::Start { node: "n2".to_owned(), id: 4 },
+            MembershipStep::Add { node: "n2".to_owned(), id: 4 },
+            MembershipStep::Change(Change { promote: vec![4], ..Change::default() }),
+            MembershipStep::Settled,
         ];
         for step in steps {
             assert_eq!(next(&cluster.members, &cluster.nodes), step);
@@ -287,14 +291,14 @@ mod tests {
         cluster.want("n2", Role::Learner);
         for (joint, committed) in [(true, true), (false, false)] {
             let members = Members { joint, committed, ..cluster.members.clone() };
-            assert!(matches!(next(&members, &cluster.nodes), Step::Wait(_)));
+            assert!(matches!(next(&members, &cluster.nodes), MembershipStep::Wait(_)));
         }
-        let demote = Step::Change(Change { demote: vec![2], ..Change::default() });
+        let demote = MembershipStep::Change(Change { demote: vec![2], ..Change::default() });
         assert_eq!(next(&cluster.members, &cluster.nodes), demote);
         cluster.apply(&demote);
         cluster.want("n2", Role::Voter);
         cluster.nodes.get_mut("n2").unwrap().identity = None;
-        assert!(matches!(next(&cluster.members, &cluster.nodes), Step::Wait(_)));
+        assert!(matches!(next(&cluster.members, &cluster.nodes), MembershipStep::Wait(_)));
     }
 
     #[test]
@@ -328,7 +332,7 @@ mod tests {
             let mut steps = 0;
             loop {
                 let step = next(&cluster.members, &cluster.nodes);
-                if step == Step::Settled {
+                if step == MembershipStep::Settled {
                     break;
                 }
                 cluster.apply(&step);

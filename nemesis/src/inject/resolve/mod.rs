@@ -23,7 +23,7 @@ use super::view::{View, names, targets};
 use crate::types::{Fault, Group, Nodes, PlannedCut, Scheduled, Target, largest_minority};
 
 /// How often a partition is drawn in search of one that cuts a link in use.
-const MOST_DRAWS: usize = 30;
+const MAX_DRAWS: usize = 30;
 
 /// Resolves a run's faults in start order, and keeps the state that later faults depend on.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
         Ok(resolved) => resolved,
         Err(PlannedCut { shape, description }) => {
             let mut cut = partition::cut(&shape, view, rng);
-            for _ in 1..MOST_DRAWS {
+            for _ in 1..MAX_DRAWS {
                 if view.used_links.is_empty() || cut.links.iter().any(|link| view.used_links.contains(link)) {
                     break;
                 }

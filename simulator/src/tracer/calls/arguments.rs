@@ -1,4 +1,5 @@
-//! Typed arguments. An emulation declares those of its system call, as the manual page does, and [`Emulation`] converts the registers.
+//! Typed arguments. An emulation declares those of its system call, as the manual page does, and
+//! [`Emulation`] converts the registers.
 
 use super::call::{Call, Outcome};
 use crate::tracer::memory::Pointer;
@@ -28,7 +29,7 @@ macro_rules! integers {
 
 integers!(i32, u32, i64, u64);
 
-/// A function that takes a [`Call`] and then the first of the call's `Arguments`.
+/// A function that takes a [`Call`], followed by as many of the system call's arguments as it needs.
 pub trait Emulation<Arguments> {
     fn run(self, call: &mut Call<'_>) -> Outcome;
 }

@@ -1,11 +1,11 @@
-//! The kernel's asynchronous I/O (io_submit(2)). On the file systems that programs can write, a read or a write is complete when it has
-//! been submitted. Only those are allowed.
+//! The kernel's asynchronous I/O (io_submit(2)). On the file systems that programs can write, a read or a
+//! write is complete when it has been submitted. Only those are allowed.
 
 use libc::{iocb, timespec};
 use rustix::fs::FileType;
 use rustix::io::Errno;
 
-use super::call::{Call, Failure, Outcome, Step};
+use super::call::{Call, Disposition, Failure, Outcome};
 use super::stamps::is_read_only;
 use crate::tracer::memory::{Address, Pointer};
 use crate::tracer::world::State;
@@ -21,7 +21,7 @@ pub fn submit(call: &mut Call<'_>, _context: Address, count: i64, requests: Poin
         let is_plain = READS.contains(&operation) || WRITES.contains(&operation);
         if !is_plain || file.kind != FileType::RegularFile || is_read_only(&file.file) {
             return Err(call.deny(
-                "io_submit for something else than reading or writing a file of the run",
+                "io_submit for anything other than reading or writing a file of the run",
                 Errno::INVAL,
             ));
         }
@@ -32,7 +32,7 @@ pub fn submit(call: &mut Call<'_>, _context: Address, count: i64, requests: Poin
     wake_waiters(call)
 }
 
-/// Lets the threads that wait for events look again, after this call has been carried out.
+/// Wakes the threads that are blocked in io_getevents(2), so that they check again after this call.
 pub fn wake_waiters(call: &mut Call<'_>) -> Outcome {
     for tid in call.world.threads_of(call.process) {
         let thread = &call.world.threads[&tid];
@@ -41,7 +41,7 @@ pub fn wake_waiters(call: &mut Call<'_>) -> Outcome {
             call.world.wake(tid);
         }
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 pub fn get_events(
@@ -54,7 +54,7 @@ pub fn get_events(
 ) -> Outcome {
     call.time_out_after(call.memory.timeout_ns(timeout)?);
     if completed(call, context)? >= least || call.has_timed_out() {
-        return Ok(Step::Return(call.execute_with(&[context, 0, most, events])?));
+        return Ok(Disposition::Return(call.execute_with(&[context, 0, most, events])?));
     }
     if call.is_interrupted()? { Err(Errno::INTR.into()) } else { call.block(Vec::new()) }
 }

@@ -14,17 +14,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::files::Files;
 use crate::Error;
 use crate::error::Doing;
-use crate::tracer::clock::{Deadline, MILLISECOND, Scale};
+use crate::tracer::clock::{ClockKind, Deadline, MILLISECOND};
 use crate::tracer::memory::{Address, Memory, Pointer};
 use crate::tracer::sys::{self, Event, Plain, Registers, Tid, Until};
 use crate::tracer::world::{OnStop, Pending, Process, State, Wait, World};
 
 const EMULATING: &str = "emulating a system call";
 
-/// The kernel's code for a call that a signal has interrupted. It becomes `EINTR`, or a restart if the handler has `SA_RESTART`.
+/// The kernel's code for a call that a signal has interrupted. It becomes `EINTR`, or a restart if the
+/// handler has `SA_RESTART`.
 const ERESTARTSYS: i64 = 512;
 
-/// How often a call is tried again if no descriptor tells when it can succeed.
+/// The polling interval of a blocked call that has no descriptor to wait on, such as a file lock. It trades
+/// wake-up latency against the CPU time of the retries.
 const RETRY_NS: i64 = 2 * MILLISECOND;
 
 /// The signals whose default action is to do nothing, and the one with which devices stop a thread.
@@ -38,8 +40,8 @@ const fn bit_of(signal: i32) -> u64 {
     1 << (signal - 1)
 }
 
-/// What becomes of a call.
-pub enum Step {
+/// The action that an emulation chooses for a system call.
+pub enum Disposition {
     /// The kernel carries it out. It will not block, and its result is deterministic.
     Pass,
     /// It returns this value, or this negated error number.
@@ -50,7 +52,7 @@ pub enum Step {
     Gone,
 }
 
-/// What varies on a real machine, and is constant here.
+/// A resource statistic for which the simulator reports a constant.
 #[derive(Clone, Copy)]
 pub enum Measurement {
     ResidentSize,
@@ -78,7 +80,7 @@ impl From<Error> for Failure {
     }
 }
 
-pub type Outcome = Result<Step, Failure>;
+pub type Outcome = Result<Disposition, Failure>;
 
 /// A copy of one of the thread's descriptors.
 pub struct Descriptor {
@@ -141,7 +143,7 @@ impl Descriptor {
 pub struct Signals {
     pub pending: u64,
     pub blocked: u64,
-    /// Those that have no effect when they are delivered.
+    /// The signals that have no effect when they are delivered.
     ignored: u64,
 }
 
@@ -194,7 +196,7 @@ impl<'c> Call<'c> {
         }
     }
 
-    /// Returns the arguments as they are. Emulations get them [typed](super::arguments).
+    /// Returns the raw argument registers. Emulations get them [typed](super::arguments).
     pub fn registers(&self) -> [u64; 6] {
         let Registers { rdi, rsi, rdx, r10, r8, r9, .. } = self.pending.registers;
         [rdi, rsi, rdx, r10, r8, r9]
@@ -209,14 +211,15 @@ impl<'c> Call<'c> {
         self.data_hash = xxh3_64_with_seed(bytes, self.data_hash);
     }
 
-    /// Adds the arguments at the `declared` positions to the record. Addresses are left out, since they depend on the kernel.
+    /// Adds the arguments at the `declared` positions to the record. Addresses are left out, since they
+    /// depend on the kernel.
     pub fn hash_arguments(&mut self, declared: &[usize]) {
         const LOWEST_ADDRESS: u64 = 1 << 21;
         let positions = match self.known() {
             // Most operations leave the later registers unset.
             Some(Sysno::fcntl | Sysno::ioctl | Sysno::open) => &[0, 1][..],
             Some(Sysno::futex | Sysno::openat | Sysno::semctl) => &[0, 1, 2],
-            // Their emulations need no offset or length.
+            // These emulations do not declare the offset or length, but the trace should cover them.
             Some(Sysno::pwrite64 | Sysno::pwritev | Sysno::fallocate) => &[0, 1, 2, 3],
             Some(Sysno::ftruncate | Sysno::truncate) => &[0, 1],
             _ => declared,
@@ -237,8 +240,9 @@ impl<'c> Call<'c> {
         self.world.missing.insert(feature.to_owned());
     }
 
-    /// Notes for the summary that a node gets a constant in place of a measurement. What it does about other values is not tested.
-    pub fn note_made_up(&mut self, measurement: Measurement) {
+    /// Reports in the summary that a node has read a fake statistic, so its reaction to other values is
+    /// untested.
+    pub fn note_faked(&mut self, measurement: Measurement) {
         if self.world.is_on_node(self.tid) {
             self.note_missing(match measurement {
                 Measurement::ResidentSize => "real resident sizes",
@@ -257,7 +261,7 @@ impl<'c> Call<'c> {
 
     /// Notes that the call modifies a file.
     pub fn note_write(&mut self, file: &Descriptor) {
-        let now_ns = self.now_ns(Scale::Wall);
+        let now_ns = self.now_ns(ClockKind::Wall);
         self.files.stamps.note_write(file.file_system, file.inode, now_ns);
         self.record_on(file, None);
     }
@@ -291,7 +295,8 @@ impl<'c> Call<'c> {
         self.execute_with(&self.registers())
     }
 
-    /// Like [`Call::execute`], with other arguments; those that are left out are 0. The program's registers are restored afterwards.
+    /// Like [`Call::execute`], with other arguments; those that are left out are 0. The program's registers
+    /// are restored afterwards.
     pub fn execute_with(&mut self, arguments: &[u64]) -> Result<i64, Failure> {
         self.execute_as(self.pending.registers.orig_rax.cast_signed(), arguments)
     }
@@ -326,13 +331,13 @@ impl<'c> Call<'c> {
     /// Executes the call, and if it succeeds, lets `correct` replace what it has returned.
     pub fn execute_then(&mut self, correct: impl FnOnce(&mut Self, i64) -> Result<i64, Failure>) -> Outcome {
         let result = self.execute()?;
-        Ok(Step::Return(if result < 0 { result } else { correct(self, result)? }))
+        Ok(Disposition::Return(if result < 0 { result } else { correct(self, result)? }))
     }
 
     /// Reads a clock of the thread's machine.
-    pub fn now_ns(&mut self, scale: Scale) -> i64 {
+    pub fn now_ns(&mut self, clock_kind: ClockKind) -> i64 {
         let now_ns = self.world.now_ns;
-        self.world.machine_of(self.tid).clock.read(scale, now_ns)
+        self.world.machine_of(self.tid).clock.read(clock_kind, now_ns)
     }
 
     /// Makes the call time out `timeout_ns` after its first attempt.
@@ -343,13 +348,16 @@ impl<'c> Call<'c> {
     }
 
     pub fn after(&mut self, timeout_ns: i64) -> Deadline {
-        Deadline { scale: Scale::Monotonic, at_ns: self.now_ns(Scale::Monotonic).saturating_add(timeout_ns) }
+        Deadline {
+            clock_kind: ClockKind::Monotonic,
+            at_ns: self.now_ns(ClockKind::Monotonic).saturating_add(timeout_ns),
+        }
     }
 
     /// Returns the time until the call times out, if it does.
     pub fn remaining_ns(&mut self) -> Option<i64> {
         let deadline = self.pending.deadline?;
-        Some((deadline.at_ns - self.now_ns(deadline.scale)).max(0))
+        Some((deadline.at_ns - self.now_ns(deadline.clock_kind)).max(0))
     }
 
     pub fn has_timed_out(&mut self) -> bool {
@@ -358,7 +366,7 @@ impl<'c> Call<'c> {
 
     /// Waits for the call's timeout or for one of the descriptors.
     pub fn block(&self, descriptors: Vec<(OwnedFd, PollFlags)>) -> Outcome {
-        Ok(Step::Block(Wait { deadline: self.pending.deadline, descriptors, ..Wait::default() }))
+        Ok(Disposition::Block(Wait { deadline: self.pending.deadline, descriptors, ..Wait::default() }))
     }
 
     /// Makes the call fail with `EINTR` if its process is stopped during the next wait.
@@ -371,7 +379,7 @@ impl<'c> Call<'c> {
         if self.is_interrupted()? {
             return self.restart_after_signal();
         }
-        Ok(Step::Block(Wait { deadline: Some(self.after(RETRY_NS)), ..Wait::default() }))
+        Ok(Disposition::Block(Wait { deadline: Some(self.after(RETRY_NS)), ..Wait::default() }))
     }
 
     /// Ends a call that a signal has interrupted. Linux does not restart one that has a timeout.
@@ -388,7 +396,8 @@ impl<'c> Call<'c> {
         Ok(signals.interrupt(signals.blocked))
     }
 
-    /// Like [`Call::is_interrupted`], for a call that waits with the signals of `mask` blocked, unless that is null.
+    /// Like [`Call::is_interrupted`], for a call that waits with the signals of `mask` blocked, unless that
+    /// is null.
     pub fn is_interrupted_with(&mut self, mask: Pointer<u64>) -> Result<bool, Failure> {
         if mask.is_null() {
             return self.is_interrupted();
@@ -403,23 +412,24 @@ impl<'c> Call<'c> {
         Ok(signals)
     }
 
-    /// Ends the call so that the signal's handler runs, after which the kernel restarts the call or fails it with `EINTR`.
+    /// Ends the call so that the signal's handler runs, after which the kernel restarts the call or fails it
+    /// with `EINTR`.
     pub fn restart_after_signal(&mut self) -> Outcome {
         if !self.has_executed {
             // The kernel restarts only a call that it has not skipped.
             self.execute_as(libc::SYS_getpid, &[])?;
         }
-        Ok(Step::Return(-ERESTARTSYS))
+        Ok(Disposition::Return(-ERESTARTSYS))
     }
 
     /// Applies the step. Returns whether the thread can go on.
-    pub fn finish(mut self, step: Step) -> Result<bool, Error> {
+    pub fn finish(mut self, step: Disposition) -> Result<bool, Error> {
         match step {
-            Step::Pass => {
+            Disposition::Pass => {
                 assert!(!self.has_executed, "the call would be carried out twice");
                 Ok(true)
             }
-            Step::Return(value) => {
+            Disposition::Return(value) => {
                 let mut registers = Registers { rax: value.cast_unsigned(), ..self.pending.registers };
                 if !self.has_executed {
                     // An invalid number makes the kernel skip the call.
@@ -427,7 +437,7 @@ impl<'c> Call<'c> {
                 }
                 sys::set_registers(self.tid, registers).doing(EMULATING).map(|()| true)
             }
-            Step::Block(wait) => {
+            Disposition::Block(wait) => {
                 if self.has_executed {
                     self.world.enter_again(self.tid, self.pending.registers)?;
                 }
@@ -437,7 +447,7 @@ impl<'c> Call<'c> {
                 (thread.state, thread.call) = (State::Blocked(wait), Some(self.pending));
                 Ok(false)
             }
-            Step::Gone => Ok(false),
+            Disposition::Gone => Ok(false),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! [`DeletedFiles`]: the files whose inode numbers are free again. ext4 gives such a number to the next new file, and tmpfs never does.
+//! [`DeletedFiles`]: tracks freed inode numbers, to emulate their reuse. ext4 gives a freed number to the
+//! next new file, but the sandbox's tmpfs never does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::MaybeUninit;
@@ -10,19 +11,20 @@ use rustix::io::Result;
 
 use crate::tracer::world::FileId;
 
-/// A file lives on while it has another name, is open or is mapped. inotify(7) tells when all that has ended.
+/// Uses inotify(7) to learn when an inode is freed: when it has no link left, and is neither open nor mapped.
 #[derive(Default)]
 pub struct DeletedFiles {
     notices: Option<OwnedFd>,
     watched: BTreeMap<i32, FileId>,
-    /// The files that have had several names. Some kernels report their end while they are open under another, so they keep their numbers.
+    /// The files that have had several hard links. Their numbers are never reused, because some kernels
+    /// report their deletion while they are still open through another link.
     linked: BTreeSet<FileId>,
-    /// The real inode numbers, by device.
+    /// The freed real inode numbers, by device.
     gone: BTreeMap<u64, Vec<u64>>,
 }
 
 impl DeletedFiles {
-    /// Notes that a file is about to lose a name.
+    /// Starts watching a file that is about to be unlinked.
     pub fn watch(&mut self, path: &Path, file: FileId) -> Result<()> {
         if rustix::fs::stat(path)?.st_nlink > 1 {
             self.linked.insert(file);
@@ -39,7 +41,7 @@ impl DeletedFiles {
         Ok(())
     }
 
-    /// Finds out which files have gone by now. Returns whether any number is free.
+    /// Reads the pending deletion events. Returns whether any inode number is free.
     pub fn update(&mut self) -> bool {
         let Some(notices) = &self.notices else { return false };
         let mut buffer = [MaybeUninit::uninit(); 1024];
@@ -58,7 +60,7 @@ impl DeletedFiles {
         self.gone.values().any(|inodes| !inodes.is_empty())
     }
 
-    /// Takes the file of a device that has gone last.
+    /// Removes and returns the most recently freed inode of a device.
     pub fn take(&mut self, device: u64) -> Option<FileId> {
         Some((device, self.gone.get_mut(&device)?.pop()?))
     }

@@ -1,4 +1,5 @@
-//! Records what calls do to files and peers, and where threads stall, while the run is [watched](crate::probe::Probes::watch).
+//! Records what calls do to files and peers, and where threads stall, while the run is
+//! [watched](crate::probe::Probes::watch).
 
 use std::net::SocketAddrV4;
 use std::path::Path;
@@ -50,7 +51,7 @@ pub fn record_stall(world: &mut World, stacks: &mut Stacks, tid: Tid, stall_ns: 
 /// Returns the start of `bytes` as [`Effect::text`], and whether it is binary.
 fn text_of(bytes: &[u8]) -> (String, bool) {
     let mut kept = &bytes[..bytes.len().min(KEPT_BYTES)];
-    // The cut may have split a character.
+    // Truncation may have split a UTF-8 character.
     if let Err(error) = str::from_utf8(kept)
         && error.error_len().is_none()
         && kept.len() < bytes.len()
@@ -104,7 +105,8 @@ impl Call<'_> {
         });
     }
 
-    /// Records that the call writes to, resizes or syncs a descriptor. `address` is the one that it names, if any.
+    /// Records that the call writes to, resizes or syncs a descriptor. `address` is the one that it names, if
+    /// any.
     pub fn record_on(&mut self, descriptor: &Descriptor, address: Option<SocketAddrV4>) {
         self.record(|call| {
             if matches!(descriptor.kind, FileType::RegularFile | FileType::Directory) {

@@ -11,13 +11,13 @@ use rustix::fs::{FileType, Mode, OFlags, Timespec, fstatfs, makedev};
 use rustix::io::Errno;
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Failure, Measurement, Outcome, Step, is_error};
+use super::call::{Call, Descriptor, Disposition, Failure, Measurement, Outcome, is_error};
 use super::deleted::DeletedFiles;
 use super::stamps::{Stamps, timespec};
 use super::{interfaces, requests};
 use crate::control::PREFIX;
 use crate::device::Notice;
-use crate::tracer::clock::{MICROSECOND, SECOND, Scale};
+use crate::tracer::clock::{ClockKind, MICROSECOND, SECOND};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::sandbox::REPLACED;
 use crate::tracer::sys::{self, Readable};
@@ -26,9 +26,9 @@ use crate::{Config, places};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum FileSystem {
-    /// One of the real machine, which is read-only.
+    /// A file system of the host, mounted read-only.
     Machine,
-    /// One of the replaced directories.
+    /// The tmpfs of one of the [`REPLACED`] directories.
     Memory,
     Proc,
     Other,
@@ -38,17 +38,17 @@ pub enum FileSystem {
 pub struct Files {
     pub stamps: Stamps,
     devices: BTreeMap<u64, u64>,
-    /// The virtual inode numbers of the run's files, and of the real machine's.
+    /// The virtual inode numbers of the run's files, and of the host's.
     inodes: [BTreeMap<(u64, u64), u64>; 2],
-    /// `None` with the seeds that reuse no inode numbers.
+    /// `None` if this run does not reuse inode numbers, which holds for half of the seeds.
     pub deleted: Option<DeletedFiles>,
     /// The file that the running thread's call creates, if it may get the number of a deleted one.
     creating: Option<PathBuf>,
     cookies: BTreeMap<u32, u32>,
     file_systems: BTreeMap<u64, FileSystem>,
-    /// The paths in the replaced directories that lead to files of the real machine.
+    /// The paths in the replaced directories that lead to files of the host.
     views: Vec<PathBuf>,
-    /// A descriptor of the running thread, between the decision on the role of its call and the emulation.
+    /// A descriptor that was copied to classify the current call, cached for its emulation.
     kept: Option<(Fd, Descriptor)>,
 }
 
@@ -89,12 +89,13 @@ impl Files {
         self.kept.take_if(|(kept, _)| *kept == fd).map(|(_, descriptor)| descriptor)
     }
 
-    /// Must be called before any thread runs, because that may close the descriptor.
+    /// Drops the cached descriptor. This must happen before any thread runs, because the thread may close the
+    /// original.
     pub fn forget_descriptor(&mut self) {
         self.kept = None;
     }
 
-    /// Returns whether an absolute path leads to the files of the real machine.
+    /// Returns whether an absolute path leads to the files of the host.
     pub fn is_of_machine(&self, path: &Path) -> bool {
         let is_own = REPLACED.iter().chain(&["/proc", "/dev"]).any(|top| path.starts_with(top));
         !is_own || self.views.iter().any(|view| path.starts_with(view))
@@ -104,7 +105,8 @@ impl Files {
         self.file_systems.get(&device) == Some(&FileSystem::Machine)
     }
 
-    /// Numbers inodes in the order in which they are seen. The kernel's numbers of pipes, sockets and the like count all processes' files.
+    /// Returns a file's virtual inode number, assigned in order of first use. The real numbers of pipes and
+    /// sockets depend on other processes on the host.
     pub fn inode(&mut self, device: u64, inode: u64) -> u64 {
         let inodes = &mut self.inodes[usize::from(self.is_machine(device))];
         let next = inodes.len() as u64 + 1000;
@@ -130,14 +132,18 @@ impl Files {
         }
     }
 
-    /// Returns the user or group of a file. Those of the real machine belong to root, whoever runs Labrys. The kernel would show the files
-    /// of all other users as nobody's. Python allocates an object for so large a number, and Celery names its queues after addresses.
+    /// Returns the virtual user or group ID of a file. Host files appear to belong to root, whoever runs
+    /// Labrys.
+    ///
+    /// The kernel would report other users' files as owned by 65534. Even that can change a run: Python
+    /// allocates an object for so large an integer, which shifts later addresses, and Celery names its queues
+    /// after addresses.
     fn owner(&self, device: u64, id: u32) -> u32 {
         const UNMAPPED: u32 = 65_534;
         if self.is_machine(device) || id == UNMAPPED { 0 } else { id }
     }
 
-    /// Numbers the cookies of inotify(7) in the same way.
+    /// Returns the virtual value of an inotify(7) cookie, assigned in order of first use.
     pub fn cookie(&mut self, cookie: u32) -> u32 {
         let next = self.cookies.len() as u32 + 1;
         *self.cookies.entry(cookie).or_insert(next)
@@ -215,7 +221,7 @@ fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Time
     if call.files.is_machine(real.device) || call.files.stamps.is_virtual(real.modified) {
         return real.modified;
     }
-    let (now_ns, path) = (call.now_ns(Scale::Wall), path_from_outside(call, named));
+    let (now_ns, path) = (call.now_ns(ClockKind::Wall), path_from_outside(call, named));
     let open = |flags| {
         rustix::fs::open(path.as_ref().ok()?, OFlags::PATH | OFlags::CLOEXEC | flags, Mode::empty()).ok()
     };
@@ -264,7 +270,7 @@ pub fn statx(
     let returned =
         call.execute_with(&[directory as u64, path, flags, libc::STATX_BASIC_STATS.into(), result.0])?;
     if returned < 0 {
-        return Ok(Step::Return(returned));
+        return Ok(Disposition::Return(returned));
     }
     let mut stat = call.memory.get(result)?;
     let modified = Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() };
@@ -282,17 +288,17 @@ pub fn statx(
     let changed = call.files.stamps.change_time(real.device, real.inode, time);
     (stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec) = (changed.tv_sec, changed.tv_nsec as u32);
     call.memory.set(result, stat)?;
-    // The ID of the mount is the first of the other fields.
+    // Zero the extended fields, which begin with the mount ID.
     let others = offset_of!(libc::statx, stx_mnt_id);
     call.memory.write(result.0 + others as u64, &vec![0; size_of::<libc::statx>() - others])?;
-    Ok(Step::Return(returned))
+    Ok(Disposition::Return(returned))
 }
 
 /// Reports every file system as large, and three quarters free unless a FUSE server says that it is full.
 pub fn statfs(call: &mut Call<'_>, _file: u64, result: Pointer<libc::statfs>) -> Outcome {
     const TOTAL: u64 = 1 << 26;
     call.execute_then(|call, returned| {
-        call.note_made_up(Measurement::FreeSpace);
+        call.note_faked(Measurement::FreeSpace);
         let mut system = call.memory.get(result)?;
         let is_full = system.f_type == libc::FUSE_SUPER_MAGIC && system.f_bfree == 0;
         [system.f_blocks, system.f_files] = [TOTAL; 2];
@@ -336,7 +342,7 @@ pub fn readlink(call: &mut Call<'_>, path: Address, address: Address, length: u3
     readlinkat(call, libc::AT_FDCWD, path, address, length)
 }
 
-/// This is also how [requests](crate::control) arrive.
+/// Emulates readlinkat(2), which also carries [requests](crate::control) to the supervisor.
 pub fn readlinkat(
     call: &mut Call<'_>,
     directory: Fd,
@@ -347,7 +353,7 @@ pub fn readlinkat(
     let buffer = Buffer { address, length: length.into() };
     if let Some(json) = call.memory.path(path)?.strip_prefix(PREFIX.as_bytes()) {
         let reply = requests::answer(call, json)?;
-        return Ok(Step::Return(call.memory.scatter(&[buffer], reply.as_bytes())? as i64));
+        return Ok(Disposition::Return(call.memory.scatter(&[buffer], reply.as_bytes())? as i64));
     }
     call.execute_then(|call, length| {
         let target = call.memory.read(address, length.cast_unsigned())?;
@@ -370,30 +376,32 @@ fn virtual_target(call: &mut Call<'_>, named: Named, target: &str) -> Option<Str
     Some(format!("{kind}:[{}]", call.files.inode(device, inode)))
 }
 
-/// Lets a sync take between 0.3 and 3 ms, and about `added_us` more. Returns `None` when that has passed. As in Linux, signals do not
-/// interrupt it.
-fn wait_for_disk(call: &mut Call<'_>, added_us: i64) -> Option<Step> {
+/// Blocks a sync for 0.3 to 3 ms, plus `added_us` on average. Returns `None` once that time has passed. As in
+/// Linux, signals do not interrupt it.
+fn wait_for_disk(call: &mut Call<'_>, added_us: i64) -> Option<Disposition> {
     if call.pending.is_first_attempt {
         let latency_us =
             call.world.machine_of(call.tid).disk.random_range(300 + added_us / 2..3_000 + added_us * 3 / 2);
         call.time_out_after(Some(latency_us * MICROSECOND));
     }
-    (!call.has_timed_out()).then(|| Step::Block(Wait { deadline: call.pending.deadline, ..Wait::default() }))
+    (!call.has_timed_out())
+        .then(|| Disposition::Block(Wait { deadline: call.pending.deadline, ..Wait::default() }))
 }
 
 pub fn fsync(call: &mut Call<'_>, fd: Fd) -> Outcome {
     let file = call.descriptor(fd)?;
     call.record_on(&file, None);
-    // After a crash, a database may sync each of its thousand files once. They have no new data, so even a slow disk does that quickly.
+    // A process's first sync of a file gets no extra latency. During recovery a database may sync a thousand
+    // unmodified files, which is fast even on a slow disk.
     let is_first = call.world.process_of(call.tid).synced.insert((file.file_system, file.inode));
     let added_us = if is_first { 0 } else { call.world.sync_latency_us };
-    Ok(wait_for_disk(call, added_us).unwrap_or(Step::Pass))
+    Ok(wait_for_disk(call, added_us).unwrap_or(Disposition::Pass))
 }
 
 pub fn sync(call: &mut Call<'_>) -> Outcome {
     match sync_devices(call, None) {
         // sync(2) cannot fail.
-        Err(Failure::Errno(_)) => Ok(Step::Return(0)),
+        Err(Failure::Errno(_)) => Ok(Disposition::Return(0)),
         outcome => outcome,
     }
 }
@@ -404,22 +412,22 @@ pub fn syncfs(call: &mut Call<'_>, fd: Fd) -> Outcome {
     sync_devices(call, Some(file.file_system))
 }
 
-/// The kernel would write back the real machine's disks.
+/// Sends a sync to the devices only. Executing the real call would flush the host's disks.
 fn sync_devices(call: &mut Call<'_>, file_system: Option<u64>) -> Outcome {
     if let Some(step) = wait_for_disk(call, call.world.sync_latency_us) {
         return Ok(step);
     }
     let synced = call.world.notify_devices(Notice::Sync { thread: call.tid.cast_unsigned(), file_system });
     if sys::event_message(call.tid) == Err(Errno::SRCH) {
-        call.world.bury(call.process)?;
-        return Ok(Step::Gone);
+        call.world.reap_process(call.process)?;
+        return Ok(Disposition::Gone);
     }
-    Ok(synced.map(|()| Step::Return(0))?)
+    Ok(synced.map(|()| Disposition::Return(0))?)
 }
 
 pub fn flock(call: &mut Call<'_>, fd: Fd, operation: i32) -> Outcome {
     if operation & libc::LOCK_NB != 0 {
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     try_lock(call, fd, operation | libc::LOCK_NB, 0)
 }
@@ -432,14 +440,15 @@ pub fn fcntl(call: &mut Call<'_>, fd: Fd, command: i32, argument: u64) -> Outcom
         libc::F_SETOWN if argument as i32 >= 0 => expect_io_signals(call, argument as i32),
         libc::F_NOTIFY => expect_io_signals(call, call.process),
         libc::F_SETOWN | F_SETOWN_EX => return Err(call.deny("SIGIO for a thread or a group", Errno::INVAL)),
-        // Breaking one blocks in the kernel.
+        // Breaking a lease would block inside the kernel.
         libc::F_SETLEASE => return Err(call.deny("leases of files", Errno::INVAL)),
         _ => {}
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
-/// The kernel sends these signals during a call of the running thread, so only the wake-up is missing.
+/// Starts polling a process for I/O signals. The kernel sends them deterministically, during a call of the
+/// running thread, but the supervisor has to wake the receiver.
 fn expect_io_signals(call: &mut Call<'_>, process: i32) {
     if let Some(process) = call.world.processes.get_mut(&process) {
         process.had_io_signal.get_or_insert(false);
@@ -450,7 +459,7 @@ fn expect_io_signals(call: &mut Call<'_>, process: i32) {
 fn try_lock(call: &mut Call<'_>, fd: Fd, operation: i32, lock: Address) -> Outcome {
     let result = call.execute_with(&[fd as u64, operation as u64, lock])?;
     if !is_error(result, Errno::AGAIN) {
-        return Ok(Step::Return(result));
+        return Ok(Disposition::Return(result));
     }
     // The kernel sees no waiter, so it cannot fail the call with EDEADLK.
     call.time_out_after(Some(SECOND));
@@ -463,17 +472,20 @@ fn try_lock(call: &mut Call<'_>, fd: Fd, operation: i32, lock: Address) -> Outco
 pub fn ioctl(call: &mut Call<'_>, fd: Fd, request: u32, argument: Address) -> Outcome {
     let request = libc::Ioctl::from(request);
     if matches!(request, libc::FIONREAD | libc::FIONBIO | libc::FIOCLEX | libc::FIONCLEX | libc::FIOASYNC) {
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     let descriptor = call.descriptor(fd)?;
     match (descriptor.kind, request) {
         (FileType::Socket, 0x8910..0x8950) => interfaces::ioctl(call, request, argument),
         (FileType::Socket, libc::TIOCOUTQ) => {
-            let Some((end, _)) = call.world.network.end(descriptor.inode) else { return Ok(Step::Pass) };
+            let Some((end, _)) = call.world.network.end(descriptor.inode) else {
+                return Ok(Disposition::Pass);
+            };
             call.memory.set(Pointer::new(argument), end.outgoing_bytes as u32)?;
-            Ok(Step::Return(0))
+            Ok(Disposition::Return(0))
         }
-        // Harmless: these ask whether it is a terminal, or can share blocks with another file, and get this answer on real nodes too.
+        // Harmless: these ask whether it is a terminal, or can share blocks with another file, and get this
+        // answer on real nodes too.
         (_, libc::TCGETS | libc::TCGETS2 | libc::TIOCGWINSZ | libc::TIOCGPGRP | libc::FICLONE) => {
             Err(Errno::NOTTY.into())
         }

@@ -1,11 +1,11 @@
-//! futex(2). The kernel's own queues stay empty.
+//! Emulates futex(2). The supervisor keeps the wait queues, so no thread waits in the kernel.
 
 use libc::{FUTEX_OWNER_DIED, FUTEX_TID_MASK, FUTEX_WAITERS, timespec};
 use rustix::io::Errno;
 
-use super::call::{Call, Failure, Outcome, Step};
+use super::call::{Call, Disposition, Failure, Outcome};
 use crate::error::Doing;
-use crate::tracer::clock::{Deadline, Scale};
+use crate::tracer::clock::{ClockKind, Deadline};
 use crate::tracer::memory::{Address, Pointer};
 use crate::tracer::sys::Tid;
 use crate::tracer::world::{FutexKey, Queued, World};
@@ -36,9 +36,10 @@ pub fn futex(
     }
     let futex = Futex { word, is_private: operation & libc::FUTEX_PRIVATE_FLAG != 0 };
     let count = |value: u32| value.cast_signed().max(0) as usize;
-    let scale = if operation & libc::FUTEX_CLOCK_REALTIME == 0 { Scale::Monotonic } else { Scale::Wall };
-    let deadline = |call: &Call<'_>, scale| {
-        call.memory.timeout_ns(timeout).map(|at_ns| Some(Deadline { scale, at_ns: at_ns? }))
+    let clock_kind =
+        if operation & libc::FUTEX_CLOCK_REALTIME == 0 { ClockKind::Monotonic } else { ClockKind::Wall };
+    let deadline = |call: &Call<'_>, clock_kind| {
+        call.memory.timeout_ns(timeout).map(|at_ns| Some(Deadline { clock_kind, at_ns: at_ns? }))
     };
     match operation & libc::FUTEX_CMD_MASK {
         libc::FUTEX_WAIT => {
@@ -46,20 +47,20 @@ pub fn futex(
             wait(call, futex, value, ALL_BITS)
         }
         libc::FUTEX_WAIT_BITSET => {
-            call.pending.deadline = deadline(call, scale)?;
+            call.pending.deadline = deadline(call, clock_kind)?;
             wait(call, futex, value, third)
         }
         // Linux wakes one thread even if it is asked for none.
         libc::FUTEX_WAKE => wake(call, futex, count(value).max(1), ALL_BITS),
         libc::FUTEX_WAKE_BITSET => wake(call, futex, count(value).max(1), third),
         libc::FUTEX_CMP_REQUEUE if call.memory.get(word)? != third => Err(Errno::AGAIN.into()),
-        // This wakes the threads that would be moved to the other futex. Every user of futexes must expect a wake-up without a cause.
+        // Wake the threads instead of requeueing them. Users of futexes must tolerate spurious wake-ups.
         libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
             wake(call, futex, count(value) + count(timeout.0 as u32), ALL_BITS)
         }
         command @ (libc::FUTEX_LOCK_PI | libc::FUTEX_LOCK_PI2) => {
             call.pending.deadline =
-                deadline(call, if command == libc::FUTEX_LOCK_PI { Scale::Wall } else { scale })?;
+                deadline(call, if command == libc::FUTEX_LOCK_PI { ClockKind::Wall } else { clock_kind })?;
             lock(call, futex, true)
         }
         libc::FUTEX_TRYLOCK_PI => lock(call, futex, false),
@@ -68,7 +69,7 @@ pub fn futex(
         }
         libc::FUTEX_UNLOCK_PI => {
             call.memory.set(word, 0)?;
-            wake(call, futex, usize::MAX, ALL_BITS).map(|_| Step::Return(0))
+            wake(call, futex, usize::MAX, ALL_BITS).map(|_| Disposition::Return(0))
         }
         command => Err(call.deny(&format!("the futex operation {command}"), Errno::NOSYS)),
     }
@@ -76,7 +77,7 @@ pub fn futex(
 
 fn wait(call: &mut Call<'_>, futex: Futex, value: u32, bits: u32) -> Outcome {
     match call.pending.futex {
-        Queued::Woken => return Ok(Step::Return(0)),
+        Queued::Woken => return Ok(Disposition::Return(0)),
         Queued::Waiting { .. } => {}
         Queued::No => {
             if call.memory.get(futex.word)? != value {
@@ -93,18 +94,21 @@ fn wait(call: &mut Call<'_>, futex: Futex, value: u32, bits: u32) -> Outcome {
     if call.is_interrupted()? { call.end_by_signal() } else { call.block(Vec::new()) }
 }
 
-/// Takes a futex with priority inheritance, whose word is the ID of its owner. There are no priorities to inherit.
+/// Takes a futex with priority inheritance, whose word is the ID of its owner. There are no priorities to
+/// inherit.
 fn lock(call: &mut Call<'_>, futex: Futex, waits: bool) -> Outcome {
     let (word, own) = (call.memory.get(futex.word)?, call.tid.cast_unsigned());
     match word & FUTEX_TID_MASK {
         0 => {
             call.memory.set(futex.word, own | word & (FUTEX_OWNER_DIED | FUTEX_WAITERS))?;
-            Ok(Step::Return(0))
+            Ok(Disposition::Return(0))
         }
         owner if owner == own => Err(Errno::DEADLK.into()),
         _ if !waits => Err(Errno::AGAIN.into()),
         // Signals do not make this fail.
-        _ if call.is_interrupted()? => call.restart_after_signal().map(|_| Step::Return(-ERESTARTNOINTR)),
+        _ if call.is_interrupted()? => {
+            call.restart_after_signal().map(|_| Disposition::Return(-ERESTARTNOINTR))
+        }
         _ => {
             call.memory.set(futex.word, word | FUTEX_WAITERS)?;
             call.pending.futex = Queued::No;
@@ -117,7 +121,7 @@ fn wake(call: &mut Call<'_>, futex: Futex, most: usize, bits: u32) -> Outcome {
     let mut woken = queue(call.world, key_of(call, futex)?, bits);
     woken.truncate(most);
     woken.iter().for_each(|&tid| call.world.wake_from_futex(tid));
-    Ok(Step::Return(woken.len() as i64))
+    Ok(Disposition::Return(woken.len() as i64))
 }
 
 /// Returns the threads that wait on a futex, the longest waiting first. O(threads).

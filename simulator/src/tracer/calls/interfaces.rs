@@ -1,4 +1,5 @@
-//! What programs learn about network interfaces, from rtnetlink(7) and netdevice(7). Every machine has `lo` and `eth0`.
+//! What programs learn about network interfaces, from rtnetlink(7) and netdevice(7). Every machine has `lo`
+//! and `eth0`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::BorrowedFd;
@@ -6,7 +7,7 @@ use std::os::fd::BorrowedFd;
 use rustix::io::Errno;
 use rustix::net::{self, SendFlags};
 
-use super::call::{Call, Failure, Outcome, Step};
+use super::call::{Call, Disposition, Failure, Outcome};
 use crate::tracer::memory::{Address, internet_address};
 
 /// The sizes of `struct nlmsghdr` and `struct ifreq`, and of the name at the start of the latter.
@@ -112,7 +113,8 @@ pub fn netlink_address(port: i32) -> Vec<u8> {
     [libc::AF_NETLINK, port, 0].map(i32::to_le_bytes).concat()
 }
 
-/// Answers a netlink request, on a socket that is connected to itself. Any other request than for all links or addresses is unsupported.
+/// Answers a netlink request, on a socket that is connected to itself. Any other request than for all links
+/// or addresses is unsupported.
 pub fn answer(call: &mut Call<'_>, socket: BorrowedFd<'_>) -> Result<(), Failure> {
     let request = call.pending.bytes.clone();
     let header = request.get(..HEADER_BYTES).ok_or(Errno::INVAL)?;
@@ -154,7 +156,7 @@ pub fn ioctl(call: &mut Call<'_>, request: u64, at: Address) -> Outcome {
     if request == libc::SIOCGIFNAME {
         let found = all.iter().find(|it| asked[NAME_BYTES..].starts_with(&it.index.to_le_bytes()));
         call.memory.write(at, &found.ok_or(Errno::NODEV)?.padded_name())?;
-        return Ok(Step::Return(0));
+        return Ok(Disposition::Return(0));
     }
     let found = all.iter().find(|it| asked.starts_with(format!("{}\0", it.name).as_bytes()));
     let found = found.ok_or(Errno::NODEV)?;
@@ -169,7 +171,7 @@ pub fn ioctl(call: &mut Call<'_>, request: u64, at: Address) -> Outcome {
         _ => return Err(call.deny(&format!("the ioctl {request:#x}"), Errno::NOTTY)),
     };
     call.memory.write(at + NAME_BYTES as u64, &value)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 /// Fills a `struct ifconf`. Without a buffer, it reports the size that is needed.
@@ -180,5 +182,5 @@ fn list(call: &Call<'_>, at: Address, all: &[Interface]) -> Outcome {
     let bytes: Vec<u8> = all.iter().take(count).flat_map(entry).collect();
     call.memory.write_optional(buffer_at, &bytes)?;
     call.memory.write(at, &(bytes.len() as u32).to_le_bytes())?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }

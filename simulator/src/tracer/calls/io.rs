@@ -16,14 +16,14 @@ use rustix::net::sockopt::{Timeout, socket_send_buffer_size, socket_timeout};
 use rustix::net::{SendFlags, send};
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Failure, Outcome, Step, is_error};
+use super::call::{Call, Descriptor, Disposition, Failure, Outcome, is_error};
 use super::options::UDP_SEGMENT;
 use super::sockets::{self, take_error};
 use super::{interfaces, proc, receive, signal_files, traps};
 use crate::tracer::memory::{Address, Buffer, Pointer};
 use crate::tracer::network::{Protocol, Socket};
 use crate::tracer::sys::{self, Plain, Readable};
-use crate::tracer::world::Role;
+use crate::tracer::world::CallClass;
 
 /// Returns the simulated socket of a descriptor. Another kind of file may have the same inode number.
 pub fn simulated<'a>(call: &'a Call<'_>, descriptor: &Descriptor) -> Option<&'a Socket> {
@@ -63,7 +63,7 @@ pub fn preadv2(
     read_into(call, fd, &call.memory.buffers(buffers, count)?, offset.try_into().ok())
 }
 
-/// Fails for `RWF_NOWAIT`, as many file systems do. Its result would depend on the machine's cache.
+/// Rejects `RWF_NOWAIT`, as many file systems do. Its result would depend on the host's page cache.
 fn check_not_waiting(flags: i32) -> Result<(), Errno> {
     if flags & libc::RWF_NOWAIT == 0 { Ok(()) } else { Err(Errno::OPNOTSUPP) }
 }
@@ -76,17 +76,17 @@ fn read_into(call: &mut Call<'_>, fd: Fd, buffers: &[Buffer], offset: Option<u64
             proc::read(call, &descriptor, buffers, offset)
         }
         FileType::RegularFile | FileType::Directory | FileType::Symlink | FileType::BlockDevice => {
-            Ok(Step::Pass)
+            Ok(Disposition::Pass)
         }
         // /dev/random and /dev/urandom
         FileType::CharacterDevice if matches!((major, minor), (1, 8 | 9)) => fill_randomly(call, buffers),
-        FileType::CharacterDevice if major == 1 => Ok(Step::Pass),
+        FileType::CharacterDevice if major == 1 => Ok(Disposition::Pass),
         FileType::CharacterDevice => {
             Err(call.deny(&format!("reading the device {major}:{minor}"), Errno::IO))
         }
         FileType::Fifo | FileType::Socket | FileType::Unknown => {
             if offset.is_some() || total_length(buffers) == 0 {
-                return Ok(Step::Pass);
+                return Ok(Disposition::Pass);
             }
             if let Some(mask) = signal_files::mask_of(call, fd, &descriptor) {
                 return signal_files::read(call, &descriptor, mask, buffers);
@@ -106,19 +106,22 @@ fn read_into(call: &mut Call<'_>, fd: Fd, buffers: &[Buffer], offset: Option<u64
     }
 }
 
-/// Reads from a pipe or a socket that will not block. Leaving that to the thread would take another stop, to learn the result.
+/// Reads from a ready pipe or socket on the thread's behalf. This saves the ptrace stop that would be needed
+/// to learn the result.
 pub fn read_ready(call: &mut Call<'_>, descriptor: &Descriptor, buffers: &[Buffer]) -> Outcome {
-    const MOST_BYTES: u64 = 1 << 20;
+    // Larger reads are left to the kernel, which bounds the buffer allocated here.
+    const MAX_BYTES: u64 = 1 << 20;
     let length = total_length(buffers);
-    if !(1..=MOST_BYTES).contains(&length) {
-        return Ok(Step::Pass);
+    if !(1..=MAX_BYTES).contains(&length) {
+        return Ok(Disposition::Pass);
     }
     let mut bytes = Vec::with_capacity(length as usize);
     rustix::io::read(&descriptor.file, spare_capacity(&mut bytes))?;
-    Ok(Step::Return(call.memory.scatter(buffers, &bytes)? as i64))
+    Ok(Disposition::Return(call.memory.scatter(buffers, &bytes)? as i64))
 }
 
-/// Replaces the cookies that pair the events of a rename (inotify(7)). The kernel counts those of all processes.
+/// Replaces the cookies that pair the events of a rename (inotify(7)). The real ones come from a host-wide
+/// counter.
 fn renumber_cookies(call: &mut Call<'_>, buffer: Buffer, length: i64) -> Result<i64, Failure> {
     let mut bytes = call.memory.read(buffer.address, buffer.length.min(length.cast_unsigned()))?;
     let mut at = 0;
@@ -138,7 +141,7 @@ pub fn fill_randomly(call: &mut Call<'_>, buffers: &[Buffer]) -> Outcome {
     // The most that getrandom(2) returns.
     let mut bytes = vec![0; total_length(buffers).min((1 << 25) - 1) as usize];
     call.world.thread(call.tid).random.bytes.fill_bytes(&mut bytes);
-    Ok(Step::Return(call.memory.scatter(buffers, &bytes)? as i64))
+    Ok(Disposition::Return(call.memory.scatter(buffers, &bytes)? as i64))
 }
 
 /// Returns the descriptor if it can be read, or can accept a connection, without blocking.
@@ -146,7 +149,7 @@ pub fn wait_for_input(
     call: &mut Call<'_>,
     descriptor: Descriptor,
     flags: i32,
-) -> Result<ControlFlow<Step, Descriptor>, Failure> {
+) -> Result<ControlFlow<Disposition, Descriptor>, Failure> {
     if descriptor.kind == FileType::Socket
         && call.world.network.end(descriptor.inode).is_some_and(|(end, _)| end.error.is_some())
         && rustix::io::ioctl_fionread(&descriptor.file)? == 0
@@ -243,15 +246,15 @@ pub fn sendmsg(call: &mut Call<'_>, fd: Fd, message: Pointer<msghdr>, flags: i32
 pub fn sendmmsg(call: &mut Call<'_>, fd: Fd, messages: Pointer<mmsghdr>, count: u32, flags: i32) -> Outcome {
     let descriptor = call.descriptor(fd)?;
     if simulated(call, &descriptor).is_none_or(|socket| socket.protocol != Protocol::Udp) {
-        return Err(call.deny("sendmmsg on another socket than one of UDP", Errno::NOSYS));
+        return Err(call.deny("sendmmsg on a socket other than UDP", Errno::NOSYS));
     }
     if count == 0 {
-        return Ok(Step::Return(0));
+        return Ok(Disposition::Return(0));
     }
     sendmsg(call, fd, messages.field(0), flags)?;
     call.memory
         .set(messages.field(std::mem::offset_of!(mmsghdr, msg_len)), call.pending.bytes.len() as u32)?;
-    Ok(Step::Return(1))
+    Ok(Disposition::Return(1))
 }
 
 fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
@@ -261,7 +264,7 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
         let bytes = call.memory.gather(&part_that_may_fit(&descriptor, output)?)?;
         call.hash(&bytes);
         call.pending.bytes = bytes;
-        if call.pending.role == Role::Step {
+        if call.pending.class == CallClass::Visible {
             call.world.thread(call.tid).idle_calls = 0;
         }
     }
@@ -272,7 +275,7 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
         call.note_write(&descriptor);
     }
     if !matches!(descriptor.kind, FileType::Fifo | FileType::Socket) {
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     if output.flags & (libc::MSG_OOB | libc::MSG_FASTOPEN) != 0 {
         return Err(call.deny("MSG_OOB and MSG_FASTOPEN", Errno::OPNOTSUPP));
@@ -282,7 +285,7 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
         Some(Protocol::Udp) => return send_datagram(call, &descriptor, output),
         Some(Protocol::Netlink) => {
             interfaces::answer(call, descriptor.file.as_fd())?;
-            return Ok(Step::Return(call.pending.bytes.len() as i64));
+            return Ok(Disposition::Return(call.pending.bytes.len() as i64));
         }
         Some(Protocol::Tcp) => {
             return traps::around(call, descriptor.inode, |call| {
@@ -290,7 +293,8 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
                 if call.pending.written == 0 {
                     take_error(call, &descriptor).map_or(Ok(()), Err)?;
                 }
-                // TCP ignores a name and control messages, and the Unix socket would not.
+                // TCP ignores a destination address and control messages, but the underlying Unix socket
+                // would not.
                 write_all(call, descriptor, output.flags, is_blocking)
             });
         }
@@ -300,13 +304,14 @@ fn write_from(call: &mut Call<'_>, fd: Fd, output: &Output) -> Outcome {
         (false, true) if descriptor.kind == FileType::Fifo => {
             write_all(call, descriptor, output.flags, false)
         }
-        (false, _) => Ok(Step::Pass),
+        (false, _) => Ok(Disposition::Pass),
         (true, true) => write_all(call, descriptor, output.flags, true),
         (true, false) => write_some(call, descriptor),
     }
 }
 
-/// Leaves out the end of a large write that does not wait. To copy all that remains for each piece would take quadratic time.
+/// Truncates a large non-blocking write to what the kernel could accept. Copying the whole remainder for each
+/// partial write would take quadratic time.
 fn part_that_may_fit(descriptor: &Descriptor, output: &Output) -> Result<Vec<Buffer>, Errno> {
     // The default of `fs.pipe-max-size`.
     const MAX_PIPE_BYTES: u64 = 1 << 20;
@@ -350,7 +355,7 @@ fn send_datagram(call: &mut Call<'_>, descriptor: &Descriptor, output: &Output) 
             call.world.now_ns,
         )?;
     }
-    Ok(Step::Return(bytes.len() as i64))
+    Ok(Disposition::Return(bytes.len() as i64))
 }
 
 fn write_all(call: &mut Call<'_>, descriptor: Descriptor, flags: i32, is_blocking: bool) -> Outcome {
@@ -368,18 +373,18 @@ fn write_all(call: &mut Call<'_>, descriptor: Descriptor, flags: i32, is_blockin
     call.pending.written += result.unwrap_or(0);
     let written = call.pending.written as i64;
     match result {
-        Ok(_) if is_complete => Ok(Step::Return(written)),
+        Ok(_) if is_complete => Ok(Disposition::Return(written)),
         Ok(_) | Err(Errno::AGAIN) if written > 0 && (call.has_timed_out() || call.is_interrupted()?) => {
-            Ok(Step::Return(written))
+            Ok(Disposition::Return(written))
         }
         Ok(_) | Err(Errno::AGAIN) if is_blocking => wait_until_ready(call, descriptor, PollFlags::OUT),
-        Ok(_) => Ok(Step::Return(written)),
+        Ok(_) => Ok(Disposition::Return(written)),
         Err(errno) => {
             if errno == Errno::PIPE && flags & libc::MSG_NOSIGNAL == 0 {
                 sys::kill(call.process, Some(call.tid), libc::SIGPIPE)?;
                 call.world.thread(call.tid).may_have_signal = true;
             }
-            if written > 0 { Ok(Step::Return(written)) } else { Err(errno.into()) }
+            if written > 0 { Ok(Disposition::Return(written)) } else { Err(errno.into()) }
         }
     }
 }
@@ -388,7 +393,7 @@ fn write_all(call: &mut Call<'_>, descriptor: Descriptor, flags: i32, is_blockin
 fn write_some(call: &mut Call<'_>, descriptor: Descriptor) -> Outcome {
     let result = descriptor.without_blocking(|| call.execute())?;
     if !is_error(result, Errno::AGAIN) {
-        return Ok(Step::Return(result));
+        return Ok(Disposition::Return(result));
     }
     // A datagram socket can be writable although its receiver has no room.
     if descriptor.is_ready(PollFlags::OUT)? {
@@ -405,8 +410,8 @@ pub fn sendfile(call: &mut Call<'_>, to: Fd, from: Fd) -> Outcome {
     }
     if !matches!(descriptor.kind, FileType::Fifo | FileType::Socket) {
         call.note_write(&descriptor);
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     take_error(call, &descriptor).map_or(Ok(()), Err)?;
-    if descriptor.is_blocking()? { write_some(call, descriptor) } else { Ok(Step::Pass) }
+    if descriptor.is_blocking()? { write_some(call, descriptor) } else { Ok(Disposition::Pass) }
 }

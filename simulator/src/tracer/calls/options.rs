@@ -1,11 +1,12 @@
-//! The options of simulated sockets. Each is emulated, harmless, or reported as missing; [`handling`] lists them.
+//! The options of simulated sockets. Each is emulated, harmless, or reported as missing; [`handling`] lists
+//! them.
 
 use libc::{IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, IPPROTO_UDP, SOL_SOCKET};
 use rustix::io::Errno;
 use rustix::net::sockopt::{socket_acceptconn, socket_linger};
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Outcome, Step};
+use super::call::{Call, Descriptor, Disposition, Outcome};
 use super::sockets::{socket_of, take_error};
 use crate::tracer::clock::{MILLISECOND, SECOND};
 use crate::tracer::memory::{Address, Pointer};
@@ -17,13 +18,14 @@ pub const UDP_SEGMENT: i32 = 103;
 const TCP_CLOSE: u8 = 7;
 const TCP_LISTEN: u8 = 10;
 
-/// A simulated link holds more than a buffer below this size would let a program send.
+/// Buffers below this size are reported as unsupported: a simulated link accepts more data than they would,
+/// so the program would not get the backpressure that it asked for.
 const SMALL_BUFFER_BYTES: i32 = 64 * 1024;
 
 enum Handling {
-    /// The Unix socket has it, with the same meaning.
+    /// The underlying Unix socket supports the option, with the same meaning.
     Native,
-    /// An integer with this default, which the network follows.
+    /// An integer option with this default, which the simulated network implements.
     Emulated(i32),
     /// An integer with this default, which is only stored: it cannot change what a program observes here.
     Harmless(i32),
@@ -129,11 +131,13 @@ pub fn setsockopt(
             return call.execute_then(|call, result| Ok(apply(call, &descriptor).map(|()| result)?));
         }
         (Handling::Emulated(_) | Handling::Harmless(_), Some(id)) => id,
-        // Its times would be real ones, on a Unix socket too.
+        // `SO_TIMESTAMPING` would leak real time, even on a Unix socket.
         (Handling::Missing, _) if id.is_some() || (level, name) == (SOL_SOCKET, libc::SO_TIMESTAMPING) => {
             return Err(call.deny(&describe(level, name), Errno::NOPROTOOPT));
         }
-        (Handling::Emulated(_) | Handling::Harmless(_) | Handling::Missing, _) => return Ok(Step::Pass),
+        (Handling::Emulated(_) | Handling::Harmless(_) | Handling::Missing, _) => {
+            return Ok(Disposition::Pass);
+        }
     };
     let mut bytes = call.memory.read(value, length.min(4).into())?;
     bytes.resize(4, 0);
@@ -158,7 +162,7 @@ pub fn setsockopt(
         socket.options.insert((level, name), value);
     });
     apply(call, &descriptor)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn getsockopt(
@@ -169,7 +173,7 @@ pub fn getsockopt(
     value: Address,
     length: Pointer<u32>,
 ) -> Outcome {
-    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Step::Pass) };
+    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Disposition::Pass) };
     let number = |value: i32| value.to_le_bytes().to_vec();
     let network = &mut call.world.network;
     let state = network.end(id).map(|(end, _)| end.tcp_state());
@@ -192,12 +196,12 @@ pub fn getsockopt(
         // Only the state is filled in. The rest are statistics.
         (IPPROTO_TCP, libc::TCP_INFO) => [&[state.unwrap_or(TCP_CLOSE)][..], &[0; 103]].concat(),
         _ => match handling(level, name) {
-            Handling::Native => return Ok(Step::Pass),
+            Handling::Native => return Ok(Disposition::Pass),
             Handling::Emulated(_) | Handling::Harmless(_) => number(value_of(socket, level, name)),
             Handling::Missing => return Err(call.deny(&describe(level, name), Errno::NOPROTOOPT)),
         },
     };
     bytes.truncate(call.memory.get(length)? as usize);
     call.memory.write_sized(value, length, &bytes)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }

@@ -1,4 +1,5 @@
-//! The calls that open or change a file by its path. They stop so that the file and its directory get the virtual time of the change.
+//! The calls that open or change a file by its path. They stop so that the file and its directory get the
+//! virtual time of the change.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -8,10 +9,10 @@ use rustix::fs::{FileType, Mode, OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ioctl_fionread};
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Outcome, Step, is_error};
+use super::call::{Call, Descriptor, Disposition, Outcome, is_error};
 use super::files::{Named, path_from_outside};
 use super::stamps::is_read_only;
-use crate::tracer::clock::Scale;
+use crate::tracer::clock::ClockKind;
 use crate::tracer::memory::Address;
 use crate::tracer::sandbox::open_in_root;
 use crate::tracer::world::Trust;
@@ -63,7 +64,7 @@ fn change_names(call: &mut Call<'_>, names: &[Named]) -> Outcome {
     }
     paths.last().inspect(|path| expect_deletion(call, path));
     call.record_on_names(&paths);
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 fn expect_deletion(call: &mut Call<'_>, path: &Path) {
@@ -89,7 +90,7 @@ pub fn change_file_at(call: &mut Call<'_>, directory: Fd, path: Address) -> Outc
         call.note_write(&file);
         note_attributes(call, &file);
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 pub fn change_attributes(call: &mut Call<'_>, path: Address) -> Outcome {
@@ -102,18 +103,18 @@ pub fn change_attributes_at(call: &mut Call<'_>, directory: Fd, path: Address) -
     if let Ok(file) = handle(call, &path) {
         note_attributes(call, &file);
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 pub fn change_attributes_of(call: &mut Call<'_>, fd: Fd) -> Outcome {
     let file = call.descriptor(fd)?;
     note_attributes(call, &file);
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 fn note_attributes(call: &mut Call<'_>, file: &Descriptor) {
     if !is_read_only(&file.file) {
-        let now_ns = call.now_ns(Scale::Wall);
+        let now_ns = call.now_ns(ClockKind::Wall);
         call.files.stamps.note_attributes(file.file_system, file.inode, now_ns);
     }
 }
@@ -125,7 +126,7 @@ pub fn copy_file_range(call: &mut Call<'_>, _from: Fd, _offset: Address, to: Fd)
 pub fn change_descriptor(call: &mut Call<'_>, fd: Fd) -> Outcome {
     let file = call.descriptor(fd)?;
     call.note_write(&file);
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 fn expect_change(call: &mut Call<'_>, path: &Path) {
@@ -142,7 +143,8 @@ fn handle(call: &Call<'_>, path: &Path) -> Result<Descriptor, Errno> {
     if call.world.processes[&call.process].trust != Trust::Container {
         return Descriptor::new(rustix::fs::open(path, flags, Mode::empty())?);
     }
-    // The path starts with a link such as `/proc/ID/cwd` or `/proc/ID/fd/N`, whose target is a path in the container.
+    // The path starts with a link such as `/proc/ID/cwd` or `/proc/ID/fd/N`, whose target is a path in the
+    // container.
     let length = if path.iter().nth(3).is_some_and(|name| name == "fd") { 5 } else { 4 };
     let mut inside = PathBuf::from_iter(path.iter().take(length)).read_link().map_err(|_| Errno::NOENT)?;
     inside.extend(path.iter().skip(length));
@@ -169,7 +171,7 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
             }
             call.record_on_names(&[&path]);
         }
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     };
     let is_copied = || {
         flags & libc::O_ACCMODE == libc::O_RDONLY
@@ -185,14 +187,15 @@ pub fn openat(call: &mut Call<'_>, directory: Fd, path: Address, flags: i32, mod
         }
         _ => {}
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 fn blocks_on_fifo(flags: i32) -> bool {
     flags & (libc::O_NONBLOCK | libc::O_PATH | libc::O_EXCL) == 0 && flags & libc::O_ACCMODE != libc::O_RDWR
 }
 
-/// Opens a named pipe once its other end is open (fifo(7)). While a reader waits, the supervisor holds that end for it.
+/// Opens a named pipe once its other end is open (fifo(7)). While a reader waits, the supervisor holds that
+/// end for it.
 fn open_fifo(call: &mut Call<'_>, path: &Path, named: Named, flags: i32, mode: u64) -> Outcome {
     if flags & libc::O_ACCMODE == libc::O_RDONLY {
         let open =
@@ -212,10 +215,11 @@ fn open_fifo(call: &mut Call<'_>, path: &Path, named: Named, flags: i32, mode: u
         fcntl_setfl(&file, fcntl_getfl(&file)? - OFlags::NONBLOCK)?;
     }
     if call.pending.fifo.is_some() {
-        // The writer may be gone already. `poll` reports that only to a reader that has seen one come.
+        // The writer may have closed already. `poll` reports a hang-up only if a writer has opened the FIFO
+        // since the reader did, so open one briefly.
         let _ = rustix::fs::open(path, OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
     }
-    Ok(Step::Return(result))
+    Ok(Disposition::Return(result))
 }
 
 fn has_had_writer(reader: &OwnedFd) -> Result<bool, Errno> {

@@ -1,4 +1,5 @@
-//! poll(2), select(2) and epoll(7). The supervisor does the waiting, and the kernel then reports the events with a timeout of zero.
+//! poll(2), select(2) and epoll(7). The supervisor does the waiting, and the kernel then reports the events
+//! with a timeout of zero.
 
 use std::os::fd::OwnedFd;
 
@@ -8,15 +9,16 @@ use rustix::event::{PollFd, PollFlags, Timespec, epoll};
 use rustix::io::{Errno, retry_on_intr};
 
 use super::arguments::Fd;
-use super::call::{Call, Failure, Outcome, Step};
+use super::call::{Call, Disposition, Failure, Outcome};
 use crate::tracer::clock::{MICROSECOND, MILLISECOND};
 use crate::tracer::memory::{Address, Pointer, Time};
 
 /// The signals that are blocked during a call, or null.
 type Mask = Pointer<u64>;
 
-/// The number of calls in a row that a thread may make in vain before it counts as a busy loop.
-const PATIENCE: u32 = 8;
+/// The number of consecutive empty polls or yields before exponential backoff begins. It leaves a few
+/// non-blocking checks undelayed, and still limits the stops that a polling loop costs.
+const POLLS_BEFORE_BACKOFF: u32 = 8;
 
 /// What a thread that has waited should do.
 enum Readiness {
@@ -27,9 +29,12 @@ enum Readiness {
     Waiting(Vec<(OwnedFd, PollFlags)>),
 }
 
-/// Returns how long a call with a timeout of zero waits. A busy loop would otherwise crawl through virtual time a microsecond at a time.
+/// Returns how long a call with a timeout of zero waits. A busy loop would otherwise crawl through virtual
+/// time a microsecond at a time.
 fn backoff_ns(idle_calls: u32) -> i64 {
-    idle_calls.checked_sub(PATIENCE).map_or(0, |excess| (MICROSECOND << excess.min(10)).min(MILLISECOND))
+    idle_calls
+        .checked_sub(POLLS_BEFORE_BACKOFF)
+        .map_or(0, |excess| (MICROSECOND << excess.min(10)).min(MILLISECOND))
 }
 
 fn readiness(
@@ -84,7 +89,7 @@ pub fn sched_yield(call: &mut Call<'_>) -> Outcome {
     thread.idle_calls += u32::from(call.pending.is_first_attempt);
     let timeout_ns = backoff_ns(thread.idle_calls).max(MICROSECOND);
     call.time_out_after(Some(timeout_ns));
-    if call.has_timed_out() { Ok(Step::Return(0)) } else { call.block(Vec::new()) }
+    if call.has_timed_out() { Ok(Disposition::Return(0)) } else { call.block(Vec::new()) }
 }
 
 fn milliseconds(timeout_ms: i32) -> Option<i64> {
@@ -125,9 +130,10 @@ fn epoll(
     timeout_ns: Option<i64>,
     mask: Mask,
 ) -> Outcome {
-    const MOST_EVENTS: i32 = 1 << 16;
+    // Bounds the buffer allocated here. Further events are returned by the next call.
+    const MAX_EVENTS: i32 = 1 << 16;
     let file = call.copy_of(fd)?;
-    let mut ready = Vec::with_capacity(most.clamp(0, MOST_EVENTS) as usize);
+    let mut ready = Vec::with_capacity(most.clamp(0, MAX_EVENTS) as usize);
     if most <= 0 {
         return Err(Errno::INVAL.into());
     }
@@ -137,14 +143,14 @@ fn epoll(
         };
         call.memory.write(events, &Vec::from_iter(ready.iter().flat_map(packed)))?;
         call.world.thread(call.tid).idle_calls = 0;
-        return Ok(Step::Return(ready.len() as i64));
+        return Ok(Disposition::Return(ready.len() as i64));
     }
     if timeout_ns != Some(0) {
         call.fail_if_stopped();
     }
     match without_events(call, vec![(file, PollFlags::IN)], timeout_ns, mask)? {
-        Readiness::Ready | Readiness::Interrupted => Ok(Step::Pass),
-        Readiness::TimedOut => Ok(Step::Return(0)),
+        Readiness::Ready | Readiness::Interrupted => Ok(Disposition::Pass),
+        Readiness::TimedOut => Ok(Disposition::Return(0)),
         Readiness::Waiting(descriptors) => call.block(descriptors),
     }
 }
@@ -156,8 +162,8 @@ fn polled(call: &Call<'_>, list: Pointer<pollfd>, count: u32) -> Result<Vec<(Fd,
 
 pub fn poll(call: &mut Call<'_>, list: Pointer<pollfd>, count: u32, timeout_ms: i32) -> Outcome {
     match readiness(call, &polled(call, list, count)?, milliseconds(timeout_ms), Mask::new(0))? {
-        Readiness::Ready | Readiness::Interrupted => Ok(Step::Pass),
-        Readiness::TimedOut => Ok(Step::Return(call.execute_with(&[list.0, count.into(), 0])?)),
+        Readiness::Ready | Readiness::Interrupted => Ok(Disposition::Pass),
+        Readiness::TimedOut => Ok(Disposition::Return(call.execute_with(&[list.0, count.into(), 0])?)),
         Readiness::Waiting(descriptors) => call.block(descriptors),
     }
 }
@@ -223,10 +229,10 @@ fn wait_and_update_timeout<T: Time>(
         return call.block(descriptors);
     }
     if timeout_ns.is_none_or(|timeout_ns| timeout_ns == 0) {
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     call.memory.set(timeout, T::from_ns(0))?;
     let result = call.execute()?;
     call.memory.set(timeout, T::from_ns(call.remaining_ns().unwrap_or(0)))?;
-    Ok(Step::Return(result))
+    Ok(Disposition::Return(result))
 }

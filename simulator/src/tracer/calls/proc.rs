@@ -1,4 +1,5 @@
-//! The content of `/proc` (proc(5)). A file that is not listed here cannot be read, as in a hardened container.
+//! The content of `/proc` (proc(5)). A file that is not listed here cannot be read, as in a hardened
+//! container.
 
 use std::net::{SocketAddr, SocketAddrV4};
 
@@ -7,9 +8,9 @@ use rand::Rng as _;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use super::call::{Call, Descriptor, Measurement, Outcome, Step};
+use super::call::{Call, Descriptor, Disposition, Measurement, Outcome};
 use super::system::{FREE_MEMORY_BYTES, MEMORY_BYTES, RELEASE, RESIDENT_BYTES, ticks};
-use crate::tracer::clock::{SECOND, Scale, first_uptime_ns};
+use crate::tracer::clock::{ClockKind, SECOND, first_uptime_ns};
 use crate::tracer::memory::Buffer;
 use crate::tracer::sys::Tid;
 use crate::tracer::vdso::{self, PAGE_BYTES};
@@ -40,7 +41,7 @@ const STATUS_FIELDS: [&str; 21] = [
     "NoNewPrivs",
 ];
 
-/// The kernel's settings that change by themselves.
+/// Parts of the paths in `/proc/sys` whose values are nondeterministic, and so cannot be read.
 const COUNTERS: [&str; 7] = ["-nr", "-state", "/nr", "_count", "/ns_last_pid", "/quota/", "/random/"];
 
 pub fn read(
@@ -57,7 +58,7 @@ pub fn read(
         }
         content => content?,
     };
-    let Some(content) = content else { return Ok(Step::Pass) };
+    let Some(content) = content else { return Ok(Disposition::Pass) };
     let start = match offset {
         Some(offset) => offset,
         None => seek(&descriptor.file, SeekFrom::Current(0))?,
@@ -66,15 +67,20 @@ pub fn read(
     if offset.is_none() {
         seek(&descriptor.file, SeekFrom::Start(start + count as u64))?;
     }
-    Ok(Step::Return(count as i64))
+    Ok(Disposition::Return(count as i64))
 }
 
-/// Allows a write only if it concerns the process or the run alone. The others would change the real machine, or fail depending on it.
+/// Allows a write only if it concerns the process or the run alone. The others would change the host, or fail
+/// depending on it.
 pub fn write(descriptor: &Descriptor) -> Outcome {
     const OWN: [&str; 6] =
         ["/ip_unprivileged_port_start", "/uid_map", "/gid_map", "/setgroups", "/comm", "/coredump_filter"];
     let path = path_of(descriptor)?;
-    if OWN.iter().any(|name| path.ends_with(name)) { Ok(Step::Pass) } else { Err(Errno::ACCESS.into()) }
+    if OWN.iter().any(|name| path.ends_with(name)) {
+        Ok(Disposition::Pass)
+    } else {
+        Err(Errno::ACCESS.into())
+    }
 }
 
 fn path_of(descriptor: &Descriptor) -> Result<String, Errno> {
@@ -88,7 +94,8 @@ fn content(call: &mut Call<'_>, descriptor: &Descriptor, path: &str) -> Result<O
     match parts[..] {
         [.., "net", name] if parts[0] != "sys" => of_network(call, name).map(|text| Some(text.into_bytes())),
         [pid, name] | [_, "task", pid, name] if pid.parse::<Tid>().is_ok() => {
-            // A container can mount one file at the path of another, which the supervisor would then read for it.
+            // A container can mount one file at the path of another, which the supervisor would then read for
+            // it.
             if identity(path).map_err(|_| Errno::SRCH)? != (descriptor.file_system, descriptor.inode) {
                 return Err(Errno::ACCESS);
             }
@@ -128,10 +135,10 @@ fn real_text(path: &str) -> Result<String, Errno> {
 
 fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     let (total_kb, free_kb) = (MEMORY_BYTES / 1024, FREE_MEMORY_BYTES / 1024);
-    let uptime_ns = call.now_ns(Scale::Monotonic);
+    let uptime_ns = call.now_ns(ClockKind::Monotonic);
     match name {
-        "meminfo" => call.note_made_up(Measurement::FreeMemory),
-        "loadavg" | "stat" => call.note_made_up(Measurement::Load),
+        "meminfo" => call.note_faked(Measurement::FreeMemory),
+        "loadavg" | "stat" => call.note_faked(Measurement::Load),
         _ => {}
     }
     Ok(match name {
@@ -185,8 +192,9 @@ fn of_network(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     // The real inode numbers differ from run to run.
     sockets.sort_by_key(|&(_, own, peer)| (peer, own));
     for (number, (id, own, peer)) in sockets.into_iter().enumerate() {
-        let shown = |address| hexadecimal(call.world.network.sockets[&id].shown(address));
-        let (own, other) = (shown(own), shown(peer.unwrap_or(SocketAddrV4::new(0.into(), 0))));
+        let program_address = |address| hexadecimal(call.world.network.sockets[&id].program_address(address));
+        let (own, other) =
+            (program_address(own), program_address(peer.unwrap_or(SocketAddrV4::new(0.into(), 0))));
         // Established, or listening.
         let state = if peer.is_some() { "01" } else { "0A" };
         let inode = call.files.inode(sockets_device, id);
@@ -208,7 +216,7 @@ fn hexadecimal(address: SocketAddr) -> String {
 
 fn of_process(call: &mut Call<'_>, tid: Tid, name: &str, path: &str) -> Result<Option<Vec<u8>>, Errno> {
     if matches!(name, "stat" | "statm" | "status") {
-        call.note_made_up(Measurement::ResidentSize);
+        call.note_faked(Measurement::ResidentSize);
     }
     let text = match name {
         "cmdline" | "comm" | "environ" | "limits" | "children" => return Ok(None),
@@ -277,7 +285,8 @@ fn mapping(line: &str) -> String {
     }
 }
 
-/// The kernel keeps its own copy of the vector, which points to its own vDSO.
+/// Points `/proc/PID/auxv` at our vDSO. The kernel's saved copy of the vector still has the address of the
+/// real one.
 fn auxiliary_vector(mut bytes: Vec<u8>) -> Vec<u8> {
     for entry in bytes.as_chunks_mut::<16>().0 {
         if entry[..8] == libc::AT_SYSINFO_EHDR.to_le_bytes() {

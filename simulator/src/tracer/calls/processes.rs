@@ -3,7 +3,7 @@
 use libc::{rusage, siginfo_t};
 use rustix::io::Errno;
 
-use super::call::{Call, Outcome, Step};
+use super::call::{Call, Disposition, Outcome};
 use super::signals::clear_child_times;
 use crate::error::Doing;
 use crate::tracer::memory::Pointer;
@@ -22,7 +22,7 @@ pub fn clone(call: &mut Call<'_>, flags: i32) -> Outcome {
     if has(libc::CLONE_NEWNS) {
         call.world.process_of(call.tid).trust = Trust::Container;
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 /// Starts a process group, and a [virtual session](crate::tracer::world::Process::session).
@@ -32,13 +32,13 @@ pub fn setsid(call: &mut Call<'_>) -> Outcome {
     }
     call.execute_as(libc::SYS_setpgid, &[])?;
     call.world.process_of(call.tid).session = call.process;
-    Ok(Step::Return(call.process.into()))
+    Ok(Disposition::Return(call.process.into()))
 }
 
 pub fn getsid(call: &mut Call<'_>, tid: Tid) -> Outcome {
     let tid = if tid == 0 { call.tid } else { tid };
     let process = call.world.threads.get(&tid).ok_or(Errno::SRCH)?.process;
-    Ok(Step::Return(call.world.processes[&process].session.into()))
+    Ok(Disposition::Return(call.world.processes[&process].session.into()))
 }
 
 /// Ends one thread.
@@ -48,7 +48,7 @@ pub fn exit(call: &mut Call<'_>) -> Outcome {
     let is_last = !world.threads_of(process).iter().any(is_live);
     sys::resume(tid, Until::Event, 0).doing("ending a thread")?;
     if is_last {
-        world.bury(process)?;
+        world.reap_process(process)?;
     } else if tid == process {
         // The end of the first thread is not reported before that of the others.
         while Stat::read(tid).is_some_and(|stat| stat.state != 'Z') {
@@ -60,7 +60,7 @@ pub fn exit(call: &mut Call<'_>) -> Outcome {
         world.remove_thread(tid);
     }
     world.wake_changed_futexes(process);
-    Ok(Step::Gone)
+    Ok(Disposition::Gone)
 }
 
 pub fn wait4(
@@ -84,7 +84,7 @@ pub fn wait4(
     if result > 0 {
         call.memory.set_optional(usage, rusage::zeroed())?;
     }
-    Ok(Step::Return(result))
+    Ok(Disposition::Return(result))
 }
 
 pub fn waitid(
@@ -96,18 +96,18 @@ pub fn waitid(
     usage: Pointer<rusage>,
 ) -> Outcome {
     const PID_OFFSET: usize = 16;
-    // Without the information, no result says whether a child was found.
+    // Only the `siginfo_t` tells whether a child was found, so supply one if the caller did not.
     let information = if information.is_null() { Pointer::new(call.scratch()) } else { information };
     let result = call.execute_with(&[kind, id, information.0, (options | libc::WNOHANG) as u64])?;
     if result < 0 {
-        return Ok(Step::Return(result));
+        return Ok(Disposition::Return(result));
     }
     if options & libc::WNOHANG == 0 && call.memory.get::<Tid>(information.field(PID_OFFSET))? == 0 {
         return wait_for_child(call);
     }
     clear_child_times(call, information)?;
     call.memory.set_optional(usage, rusage::zeroed())?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 /// Returns a child that has been stopped since it was last reported. `wanted` is as in wait4(2).
@@ -127,7 +127,7 @@ fn wait_for_child(call: &mut Call<'_>) -> Outcome {
     if call.is_interrupted()? {
         return call.restart_after_signal();
     }
-    Ok(Step::Block(Wait { for_child: true, ..Wait::default() }))
+    Ok(Disposition::Block(Wait { for_child: true, ..Wait::default() }))
 }
 
 pub fn prctl(call: &mut Call<'_>, option: i32) -> Outcome {
@@ -153,7 +153,7 @@ pub fn prctl(call: &mut Call<'_>, option: i32) -> Outcome {
         | libc::PR_GET_TIMERSLACK
         | libc::PR_GET_SECUREBITS
         | libc::PR_SET_SECUREBITS
-        | libc::PR_SET_VMA => Ok(Step::Pass),
+        | libc::PR_SET_VMA => Ok(Disposition::Pass),
         // Harmless: it admits a debugger, and is unknown to kernels without Yama.
         libc::PR_SET_PTRACER => Err(Errno::INVAL.into()),
         _ => Err(call.deny(&format!("the prctl option {option}"), Errno::INVAL)),

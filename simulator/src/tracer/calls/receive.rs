@@ -1,4 +1,5 @@
-//! recvfrom(2) and recvmsg(2). The kernel receives from the Unix socket, and the supervisor corrects the sender and the control messages.
+//! recvfrom(2) and recvmsg(2). The kernel receives from the Unix socket, and the supervisor corrects the
+//! sender and the control messages.
 
 use std::mem::offset_of;
 use std::ops::ControlFlow;
@@ -13,10 +14,10 @@ use rustix::net::{RecvFlags, SocketType, recv};
 use syscalls::Sysno;
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Failure, Outcome, Step};
+use super::call::{Call, Descriptor, Disposition, Failure, Outcome};
 use super::interfaces;
 use super::io::{read_ready, simulated, total_length, wait_for_input};
-use crate::tracer::clock::Scale;
+use crate::tracer::clock::ClockKind;
 use crate::tracer::memory::{Address, Buffer, Pointer, Time, internet_address};
 use crate::tracer::network::{Arrival, Protocol, next_arrival};
 use crate::tracer::sys::{Plain, Readable};
@@ -51,19 +52,19 @@ pub fn recvmsg(call: &mut Call<'_>, fd: Fd, pointer: Pointer<msghdr>, flags: i32
     let arrival = arrival(call, &descriptor)?;
     let information = arrival.and_then(|arrival| packet_information(call, &descriptor, arrival));
     let step = receive(call, descriptor, flags, &buffers, (name.0 != 0).then_some(name))?;
-    if !call.pending.bytes.is_empty() && matches!(step, Step::Return(_)) {
+    if !call.pending.bytes.is_empty() && matches!(step, Disposition::Return(_)) {
         call.memory.set(control_length, 0)?;
         call.memory.set(pointer.field(offset_of!(msghdr, msg_flags)), 0_i32)?;
     }
     if message.msg_controllen == 0 {
         return Ok(step);
     }
-    let step = if matches!(step, Step::Pass) { Step::Return(call.execute()?) } else { step };
-    if matches!(step, Step::Return(0..)) {
+    let step = if matches!(step, Disposition::Pass) { Disposition::Return(call.execute()?) } else { step };
+    if matches!(step, Disposition::Return(0..)) {
         let mut control =
             call.memory.read(message.msg_control as Address, call.memory.get(control_length)?)?;
         let arrived_ns = arrival.map_or(call.world.now_ns, |arrival| arrival.at_ns);
-        replace_times(&mut control, call.world.machine_of(call.tid).clock.read(Scale::Wall, arrived_ns));
+        replace_times(&mut control, call.world.machine_of(call.tid).clock.read(ClockKind::Wall, arrived_ns));
         let room = message.msg_controllen - control.len();
         control.extend(information.into_iter().filter(|bytes| bytes.len() <= room).flatten());
         call.memory.write(message.msg_control as Address, &control)?;
@@ -117,7 +118,7 @@ fn sender(call: &Call<'_>, descriptor: &Descriptor) -> Result<Option<Vec<u8>>, E
     Ok(match socket.protocol {
         Protocol::Tcp => Some(Vec::new()),
         Protocol::Udp => {
-            arrival(call, descriptor)?.map(|arrival| internet_address(socket.shown(arrival.from)))
+            arrival(call, descriptor)?.map(|arrival| internet_address(socket.program_address(arrival.from)))
         }
         Protocol::Netlink => Some(interfaces::netlink_address(0)),
     })
@@ -148,7 +149,7 @@ fn receive(
             return call.retry();
         }
         let step = receive_all(call, descriptor, buffers)?;
-        if let (Step::Return(_), Some((_, length))) = (&step, name) {
+        if let (Disposition::Return(_), Some((_, length))) = (&step, name) {
             call.memory.set(length, 0)?;
         }
         return Ok(step);
@@ -164,7 +165,7 @@ fn receive(
     {
         return read_ready(call, &descriptor, buffers);
     }
-    let Some(((address, length), sender)) = name.zip(sender) else { return Ok(Step::Pass) };
+    let Some(((address, length), sender)) = name.zip(sender) else { return Ok(Disposition::Pass) };
     // Leave the kernel no room for the address of the Unix socket.
     let room = call.memory.get(length)?;
     call.memory.set(length, 0)?;
@@ -173,10 +174,11 @@ fn receive(
     if result >= 0 {
         call.memory.write_sized(address, length, &sender)?;
     }
-    Ok(Step::Return(result))
+    Ok(Disposition::Return(result))
 }
 
-/// Collects the bytes for `MSG_WAITALL`, which may be more than the socket can hold. A timeout, a signal or an error ends it early.
+/// Collects the bytes for `MSG_WAITALL`, which may be more than the socket can hold. A timeout, a signal or
+/// an error ends it early.
 fn receive_all(call: &mut Call<'_>, descriptor: Descriptor, buffers: &[Buffer]) -> Outcome {
     let wanted = total_length(buffers) as usize - call.pending.bytes.len();
     let mut part = vec![0; wanted.min(ioctl_fionread(&descriptor.file)? as usize).max(1)];
@@ -189,5 +191,5 @@ fn receive_all(call: &mut Call<'_>, descriptor: Descriptor, buffers: &[Buffer]) 
             outcome => return outcome,
         }
     }
-    Ok(Step::Return(call.memory.scatter(buffers, &call.pending.bytes)? as i64))
+    Ok(Disposition::Return(call.memory.scatter(buffers, &call.pending.bytes)? as i64))
 }

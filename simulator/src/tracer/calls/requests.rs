@@ -6,11 +6,12 @@ use serde_json::Value;
 use super::call::Call;
 use crate::control::{Request, TrapAction};
 use crate::device::Notice;
-use crate::tracer::clock::Scale;
+use crate::tracer::clock::ClockKind;
 use crate::tracer::network::Rule;
 use crate::tracer::world::Trust;
 
-const MOST_MISSING: usize = 30;
+/// The maximum number of unsupported features in a reply. At 100 characters each, they take about 3 KB.
+const MAX_MISSING: usize = 30;
 
 /// Returns the reply to a request. Both are JSON.
 pub fn answer(call: &mut Call<'_>, json: &[u8]) -> Result<String, Errno> {
@@ -62,23 +63,23 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             let kill = (daemon, TrapAction::Kill);
             world.messages.fired.values().find(|fired| **fired == kill).ok_or(Errno::NOENT)?;
         }
-        Request::SlowFromTheStart => world.is_slow_from_the_start = true,
+        Request::SlowFromTheStart => world.is_standalone_command = true,
         Request::WatchForDeadlock => world.watches_for_deadlock_since_ns = Some(now_ns),
         Request::Deadlock => return serde_json::to_value(&world.deadlock).map_err(|_| Errno::INVAL),
         Request::SetClock { machine, offset_ns, drift_ppm } => {
             let clock = &mut world.machines.get_mut(&machine).ok_or(Errno::INVAL)?.clock;
-            let present_ns = clock.read(Scale::Wall, now_ns) - world.epoch_ns - now_ns;
+            let present_ns = clock.read(ClockKind::Wall, now_ns) - world.epoch_ns - now_ns;
             let offset_ns = if world.probes.has_steady_clocks { present_ns } else { offset_ns };
             *clock = clock.adjusted(now_ns, offset_ns, drift_ppm).ok_or(Errno::INVAL)?;
         }
         Request::ClockOffset(machine) => {
             let clock = world.machines.get(&machine).ok_or(Errno::INVAL)?.clock;
-            return Ok((clock.read(Scale::Wall, now_ns) - world.epoch_ns - now_ns).into());
+            return Ok((clock.read(ClockKind::Wall, now_ns) - world.epoch_ns - now_ns).into());
         }
         Request::ForgetConnections(machine) => world.network.forget_connections(machine),
         // A hostile program must not flood the verdict.
         Request::Missing => {
-            return Ok(world.missing.iter().take(MOST_MISSING).map(|it| format!("{it:.100}")).collect());
+            return Ok(world.missing.iter().take(MAX_MISSING).map(|it| format!("{it:.100}")).collect());
         }
         Request::ExitOf(process) => return Ok((*world.exit_codes.get(&process).ok_or(Errno::NOENT)?).into()),
         Request::StartDevice { command, output } => {
@@ -90,7 +91,9 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             world.network.links.set_latency(nodes.collect(), link_us.into());
             world.sync_latency_us = sync_us.into();
         }
-        Request::AskReferee => return Ok(world.mirror.ask_referee().map_err(|_| Errno::IO)?.into()),
+        Request::AskOnlineChecker => {
+            return Ok(world.mirror.ask_online_checker().map_err(|_| Errno::IO)?.into());
+        }
         Request::Journal(file) => world.messages.journal = file,
         Request::Prelude => world.prelude_ns = Some(now_ns),
         Request::Origin => world.origin_ns = Some(now_ns),

@@ -1,12 +1,13 @@
-//! signalfd(2). A real one is readable depending on who asks, so the supervisor could not wait for it. A timerfd stands in for it, and
-//! expires while one of its signals is pending.
+//! Emulates signalfd(2). The readiness of a real signalfd depends on which process polls it, so the
+//! supervisor cannot wait on one. The program gets a timerfd instead, which is made readable while one of its
+//! signals is pending.
 
 use std::os::fd::AsFd;
 
 use rustix::io::Errno;
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Failure, Outcome, Signals, Step};
+use super::call::{Call, Descriptor, Disposition, Failure, Outcome, Signals};
 use super::timers::{tag_of, take_expirations};
 use crate::tracer::memory::{Buffer, Pointer};
 use crate::tracer::sys::{self, Tid};
@@ -31,7 +32,7 @@ pub fn signalfd4(call: &mut Call<'_>, fd: Fd, mask: Pointer<u64>, _size: u64, fl
         call.world.process_of(call.tid).signal_files.insert(descriptor as i32, mask);
         call.world.newly_signalled.insert(call.process);
     }
-    Ok(Step::Return(descriptor))
+    Ok(Disposition::Return(descriptor))
 }
 
 /// Returns the signals of a descriptor, if that is a signalfd.
@@ -50,7 +51,7 @@ pub fn read(call: &mut Call<'_>, descriptor: &Descriptor, mask: u64, buffers: &[
     call.world.newly_signalled.insert(call.process);
     if call.signals()?.pending & mask != 0 {
         let information = take_signal(call, mask)?;
-        return Ok(Step::Return(call.memory.scatter(buffers, &information)? as i64));
+        return Ok(Disposition::Return(call.memory.scatter(buffers, &information)? as i64));
     }
     if !descriptor.is_blocking()? {
         return Err(Errno::AGAIN.into());
@@ -74,7 +75,7 @@ fn take_signal(call: &mut Call<'_>, mask: u64) -> Result<Vec<u8>, Failure> {
     Ok(information)
 }
 
-/// Makes the signalfds of the processes that have been sent a signal readable, or not.
+/// Updates the readiness of the signalfds of each process whose pending signals have changed.
 pub fn announce_signals(world: &mut World) {
     while let Some(process) = world.newly_signalled.pop_first() {
         let Some(files) = world.processes.get(&process).map(|it| it.signal_files.clone()) else { continue };
@@ -86,7 +87,7 @@ pub fn announce_signals(world: &mut World) {
     }
 }
 
-/// Fails if the descriptor has been closed.
+/// Updates the readiness of one signalfd. Fails if the descriptor has been closed.
 fn announce(world: &World, process: Tid, descriptor: i32, mask: u64) -> Result<(), Failure> {
     let file = Descriptor::of(&world.processes[&process], descriptor)?;
     if tag_of(&file)? != 0 {

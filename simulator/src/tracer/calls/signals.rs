@@ -1,7 +1,7 @@
 //! Sending signals, and waiting for them.
 //!
-//! The kernel queues and delivers signals. The supervisor must see each one that is sent, because a thread in a ptrace stop does not wake
-//! by itself.
+//! The kernel queues and delivers signals. The supervisor must see each one that is sent, because a thread in
+//! a ptrace stop does not wake by itself.
 
 use std::os::fd::AsRawFd;
 
@@ -9,7 +9,7 @@ use libc::{siginfo_t, timespec};
 use rustix::io::Errno;
 
 use super::arguments::Fd;
-use super::call::{Call, Outcome, Step};
+use super::call::{Call, Disposition, Outcome};
 use crate::tracer::memory::{Address, Pointer};
 use crate::tracer::sys::{self, Tid};
 use crate::tracer::world::Stat;
@@ -62,16 +62,16 @@ fn process_of(call: &Call<'_>, tid: Tid) -> Vec<Tid> {
 
 pub fn send(call: &mut Call<'_>, processes: &[Tid], thread: Option<Tid>, signal: i32) -> Outcome {
     if processes.is_empty() || signal == 0 {
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     if signal == libc::SIGTERM {
-        processes.iter().for_each(|&pid| call.world.process_of(pid).is_asked_to_end = true);
+        processes.iter().for_each(|&pid| call.world.process_of(pid).has_received_sigterm = true);
     }
     match signal {
         libc::SIGKILL => kill_in_turn(call, processes),
         libc::SIGSTOP => {
             processes.iter().for_each(|&pid| call.world.set_stopped(pid, true, call.tid));
-            Ok(Step::Return(0))
+            Ok(Disposition::Return(0))
         }
         libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => {
             Err(call.deny("the signals of job control", Errno::INVAL))
@@ -88,17 +88,18 @@ pub fn send(call: &mut Call<'_>, processes: &[Tid], thread: Option<Tid>, signal:
     }
 }
 
-/// Kills one process after another, the caller's last. If they died together, they would close their files in any order.
+/// Kills one process after another, the caller's last. If they died together, they would close their files in
+/// any order.
 fn kill_in_turn(call: &mut Call<'_>, processes: &[Tid]) -> Outcome {
     let (own, others): (Vec<Tid>, Vec<Tid>) = processes.iter().partition(|&&pid| pid == call.process);
     for pid in others.into_iter().chain(own) {
-        // An earlier one may have taken this one with it.
+        // The process may already have died with one that was killed earlier.
         if call.world.processes.contains_key(&pid) {
             sys::kill(pid, None, libc::SIGKILL)?;
-            call.world.bury(pid)?;
+            call.world.reap_process(pid)?;
         }
     }
-    Ok(if call.world.threads.contains_key(&call.tid) { Step::Return(0) } else { Step::Gone })
+    Ok(if call.world.threads.contains_key(&call.tid) { Disposition::Return(0) } else { Disposition::Gone })
 }
 
 /// Remembers the handler of SIGTRAP, for [`restore_trap_handler`](crate::tracer::exec::restore_trap_handler).
@@ -107,7 +108,7 @@ pub fn sigaction(call: &mut Call<'_>, signal: i32, action: Address) -> Outcome {
         let has_handler = call.memory.word(action)? != libc::SIG_DFL as u64;
         call.world.process_of(call.tid).trap_action = has_handler.then_some(call.memory.array(action)?);
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 pub fn pause(call: &mut Call<'_>) -> Outcome {
@@ -116,7 +117,7 @@ pub fn pause(call: &mut Call<'_>) -> Outcome {
 
 /// Once a signal is pending, the real call returns at once.
 pub fn sigsuspend(call: &mut Call<'_>, mask: Pointer<u64>) -> Outcome {
-    if call.is_interrupted_with(mask)? { Ok(Step::Pass) } else { call.block(Vec::new()) }
+    if call.is_interrupted_with(mask)? { Ok(Disposition::Pass) } else { call.block(Vec::new()) }
 }
 
 pub fn sigtimedwait(

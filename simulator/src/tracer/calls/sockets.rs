@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::net::sockopt::{set_socket_linger, socket_acceptconn, socket_error, socket_linger};
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Failure, Outcome, Step, is_error};
+use super::call::{Call, Descriptor, Disposition, Failure, Outcome, is_error};
 use super::interfaces::netlink_address;
 use super::io::{wait_for_input, wait_until_ready};
 use super::options;
@@ -22,7 +22,7 @@ const UNBOUND: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
 pub fn socket(call: &mut Call<'_>, family: i32, kind_and_flags: i32, protocol: i32) -> Outcome {
     let flags = kind_and_flags & (libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC);
     let (protocol, kind) = match (family, kind_and_flags - flags, protocol) {
-        (libc::AF_UNIX, ..) => return Ok(Step::Pass),
+        (libc::AF_UNIX, ..) => return Ok(Disposition::Pass),
         (libc::AF_INET | libc::AF_INET6, kind @ libc::SOCK_STREAM, 0 | libc::IPPROTO_TCP) => {
             (Protocol::Tcp, kind)
         }
@@ -49,7 +49,7 @@ pub fn socket(call: &mut Call<'_>, family: i32, kind_and_flags: i32, protocol: i
             call.world.network.connect_to_itself(descriptor.file.as_fd())?;
         }
     }
-    Ok(Step::Return(result))
+    Ok(Disposition::Return(result))
 }
 
 /// Returns a descriptor, and its socket if that is simulated.
@@ -62,13 +62,13 @@ pub fn socket_of(call: &mut Call<'_>, fd: Fd) -> Result<(Descriptor, Option<Sock
     Ok((descriptor, call.world.network.sockets.contains_key(&id).then_some(id)))
 }
 
-/// Returns the error that a connection has for its program, and forgets it.
+/// Returns and clears the pending error of a connection.
 pub fn take_error(call: &mut Call<'_>, descriptor: &Descriptor) -> Option<Errno> {
     if descriptor.kind != FileType::Socket {
         return None;
     }
     let error = call.world.network.end(descriptor.inode)?.0.error.take()?;
-    // The Unix socket has an error of its own, so that it polls as it should.
+    // Also clear the error of the underlying Unix socket, which is only there to make `poll` report one.
     let _ = socket_error(&descriptor.file);
     Some(error)
 }
@@ -91,19 +91,19 @@ pub fn destination(call: &mut Call<'_>, id: SocketId, name: Buffer) -> Result<So
         IpAddr::V4(ip) if ip.octets()[3] == 255 => return Err(call.deny("broadcasts", Errno::NETUNREACH)),
         IpAddr::V4(_) | IpAddr::V6(_) => {}
     }
-    Ok(call.world.network.sockets[&id].meant(address)?)
+    Ok(call.world.network.sockets[&id].internal_address(address)?)
 }
 
 pub fn bind(call: &mut Call<'_>, fd: Fd, address: Address, length: u32) -> Outcome {
     let name = Buffer { address, length: length.into() };
     check_name(call, name)?;
-    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Step::Pass) };
+    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Disposition::Pass) };
     let network = &mut call.world.network;
     if network.sockets[&id].protocol != Protocol::Netlink {
-        let address = network.sockets[&id].meant(call.memory.socket_address(name)?)?;
+        let address = network.sockets[&id].internal_address(call.memory.socket_address(name)?)?;
         network.bind(id, descriptor.file.as_fd(), address, call.world.now_ns)?;
     }
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn listen(call: &mut Call<'_>, fd: Fd) -> Outcome {
@@ -112,7 +112,7 @@ pub fn listen(call: &mut Call<'_>, fd: Fd) -> Outcome {
     {
         call.world.network.bind(id, descriptor.file.as_fd(), UNBOUND, call.world.now_ns)?;
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 pub fn connect(call: &mut Call<'_>, fd: Fd, address: Address, length: u32) -> Outcome {
@@ -123,7 +123,7 @@ pub fn connect(call: &mut Call<'_>, fd: Fd, address: Address, length: u32) -> Ou
     match call.world.network.sockets[&id].protocol {
         Protocol::Tcp => connect_tcp(call, descriptor, name),
         Protocol::Udp => connect_udp(call, &descriptor, name),
-        Protocol::Netlink => Ok(Step::Return(0)),
+        Protocol::Netlink => Ok(Disposition::Return(0)),
     }
 }
 
@@ -147,7 +147,7 @@ fn connect_tcp(call: &mut Call<'_>, descriptor: Descriptor, name: Buffer) -> Out
         State::Established if std::mem::replace(&mut end.has_told_of_connect, true) => {
             Err(Errno::ISCONN.into())
         }
-        State::Established => Ok(Step::Return(0)),
+        State::Established => Ok(Disposition::Return(0)),
         State::Broken => Err(match take_error(call, &descriptor) {
             Some(errno) => errno.into(),
             None => call.deny("connecting a socket again after a failure", Errno::CONNABORTED),
@@ -164,16 +164,16 @@ fn connect_udp(call: &mut Call<'_>, descriptor: &Descriptor, name: Buffer) -> Ou
         network.route(descriptor.inode, descriptor.file.as_fd(), *peer.ip())?;
     }
     network.sockets.entry(descriptor.inode).and_modify(|socket| socket.peer = peer);
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 /// Connects a Unix socket, which blocks while the listener's backlog is full.
 fn connect_unix(call: &mut Call<'_>, descriptor: &Descriptor) -> Outcome {
     if !descriptor.is_blocking()? {
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     let result = descriptor.without_blocking(|| call.execute())?;
-    if is_error(result, Errno::AGAIN) { call.retry() } else { Ok(Step::Return(result)) }
+    if is_error(result, Errno::AGAIN) { call.retry() } else { Ok(Disposition::Return(result)) }
 }
 
 pub fn accept(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32>) -> Outcome {
@@ -186,7 +186,7 @@ pub fn accept4(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u3
     if let ControlFlow::Break(step) = wait_for_input(call, descriptor, 0)? {
         return Ok(step);
     }
-    let Some(listener) = listener else { return Ok(Step::Pass) };
+    let Some(listener) = listener else { return Ok(Disposition::Pass) };
     let result = call.execute_with(&[fd as u64, 0, 0, flags as u64])?;
     if result >= 0 {
         let accepted = call.descriptor(result as Fd)?;
@@ -195,11 +195,11 @@ pub fn accept4(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u3
         options::apply(call, &accepted)?;
         write_address(call, listener, client, address, length)?;
     }
-    Ok(Step::Return(result))
+    Ok(Disposition::Return(result))
 }
 
 pub fn shutdown(call: &mut Call<'_>, fd: Fd, how: i32) -> Outcome {
-    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Step::Pass) };
+    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Disposition::Pass) };
     let is_tcp = call.world.network.sockets[&id].protocol == Protocol::Tcp;
     match call.world.network.end(id) {
         Some((end, _)) if end.state == State::Broken => return Err(Errno::NOTCONN.into()),
@@ -209,7 +209,7 @@ pub fn shutdown(call: &mut Call<'_>, fd: Fd, how: i32) -> Outcome {
         }
         None => {}
     }
-    Ok(Step::Pass)
+    Ok(Disposition::Pass)
 }
 
 fn write_address(
@@ -222,17 +222,17 @@ fn write_address(
     call.memory.write_sized(
         address,
         length,
-        &internet_address(call.world.network.sockets[&id].shown(value)),
+        &internet_address(call.world.network.sockets[&id].program_address(value)),
     )?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn getsockname(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32>) -> Outcome {
-    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Step::Pass) };
+    let (descriptor, Some(id)) = socket_of(call, fd)? else { return Ok(Disposition::Pass) };
     let Socket { protocol, bound, peer, .. } = call.world.network.sockets[&id];
     if protocol == Protocol::Netlink {
         call.memory.write_sized(address, length, &netlink_address(call.process))?;
-        return Ok(Step::Return(0));
+        return Ok(Disposition::Return(0));
     }
     let bound = match peer {
         Some(peer) => call.world.network.route(id, descriptor.file.as_fd(), *peer.ip())?.0,
@@ -243,7 +243,7 @@ pub fn getsockname(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointe
 }
 
 pub fn getpeername(call: &mut Call<'_>, fd: Fd, address: Address, length: Pointer<u32>) -> Outcome {
-    let (_, Some(id)) = socket_of(call, fd)? else { return Ok(Step::Pass) };
+    let (_, Some(id)) = socket_of(call, fd)? else { return Ok(Disposition::Pass) };
     let connected = call.world.network.end(id).filter(|(end, _)| end.state == State::Established);
     let peer =
         connected.map(|(_, peer)| peer).or(call.world.network.sockets[&id].peer).ok_or(Errno::NOTCONN)?;

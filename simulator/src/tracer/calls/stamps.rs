@@ -1,8 +1,8 @@
 //! [`Stamps`]: the virtual modification times of files.
 //!
-//! The kernel stamps a modified file with the real time. The supervisor notes the virtual time of each call that modifies a file. Before a
-//! program sees a real stamp, the supervisor replaces it, in the file, with that time. A change through a mapping needs no call, and gets
-//! the time at which it is first seen.
+//! The kernel stamps a modified file with the real time. The supervisor notes the virtual time of each call
+//! that modifies a file. Before a program sees a real stamp, the supervisor replaces it, in the file, with
+//! that time. A change through a mapping needs no call, and gets the time at which it is first seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -14,7 +14,8 @@ use rustix::io::Errno;
 
 use crate::tracer::clock::SECOND;
 
-/// The kernel's stamps lag behind its clock by up to a tick.
+/// A margin for the kernel's file timestamps, which lag behind its clock by up to a tick (10 ms at
+/// `CONFIG_HZ=100`).
 const LAG: Duration = Duration::from_millis(50);
 
 pub struct Stamps {
@@ -24,7 +25,8 @@ pub struct Stamps {
     written_ns: BTreeMap<(u64, u64), i64>,
     /// Likewise, the wall time of the last write, or change of a mode, an owner or the times themselves.
     changed_ns: BTreeMap<(u64, u64), i64>,
-    /// The times that have replaced real ones. A replay may happen at just the time that its clocks show.
+    /// The virtual timestamps assigned so far. Their value alone cannot tell them from real ones, because a
+    /// replay may run at the very time that its virtual clocks show.
     given_ns: BTreeSet<i64>,
     /// The directories and names that the running thread's call changes.
     changing: Vec<(OwnedFd, PathBuf)>,
@@ -72,7 +74,8 @@ impl Stamps {
     /// Returns the `ctime` of a file, given its virtual time of modification.
     pub fn change_time(&self, file_system: u64, inode: u64, modified: Timespec) -> Timespec {
         match self.changed_ns.get(&(file_system, inode)).copied().map(timespec) {
-            // A time that a program has set says nothing, but a stamp may be that of a change through a mapping.
+            // An `mtime` that the program set says nothing about `ctime`. One that we assigned may come from
+            // a later write through a mapping.
             Some(changed) if self.has_given(modified) => changed.max(modified),
             Some(changed) => changed,
             None => modified,
@@ -88,7 +91,7 @@ impl Stamps {
         self.changing.push((directory, name));
     }
 
-    /// Stamps what the last call has changed.
+    /// Assigns virtual timestamps to the files and directories that the last call changed.
     pub fn settle(&mut self, now_ns: i64) {
         for (directory, name) in std::mem::take(&mut self.changing) {
             let file =

@@ -1,4 +1,5 @@
-//! What programs learn about the machine, which has plenty of memory and is otherwise idle; and the IPC of System V.
+//! What programs learn about the machine, which has plenty of memory and is otherwise idle; and the IPC of
+//! System V.
 
 use std::mem::offset_of;
 
@@ -6,18 +7,20 @@ use libc::{rusage, sembuf, semid_ds, shmid_ds, timespec};
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit};
 
-use super::call::{Call, Measurement, Outcome, Step, is_error};
+use super::call::{Call, Disposition, Measurement, Outcome, is_error};
 use super::io::fill_randomly;
-use crate::tracer::clock::{SECOND, Scale};
+use crate::tracer::clock::{ClockKind, SECOND};
 use crate::tracer::memory::{Address, Buffer, Pointer, Time};
 use crate::tracer::sys::{Plain, Readable, Tid};
 use crate::tracer::vdso::PAGE_BYTES;
 use crate::tracer::world::{State, TICKS_PER_SECOND};
 
+/// The memory size that programs see. It is fixed because programs size their heaps and caches by it.
 pub const MEMORY_BYTES: u64 = 8 << 30;
+/// The free memory that programs see: most of the total, so that they sense no memory pressure.
 pub const FREE_MEMORY_BYTES: u64 = 6 << 30;
 
-/// The resident size of every process.
+/// The resident size reported for every process. The value is arbitrary; the real one is nondeterministic.
 pub const RESIDENT_BYTES: u64 = 32 << 20;
 
 /// The result of getpriority(2) for a nice value of 0.
@@ -44,14 +47,14 @@ pub fn uname(call: &mut Call<'_>, names: Pointer<libc::utsname>) -> Outcome {
 }
 
 pub fn getrusage(call: &mut Call<'_>, who: i32, result: Pointer<rusage>) -> Outcome {
-    call.note_made_up(Measurement::ResidentSize);
+    call.note_faked(Measurement::ResidentSize);
     let mut usage = rusage::zeroed();
     usage.ru_maxrss = (RESIDENT_BYTES / 1024).cast_signed();
     if who != libc::RUSAGE_CHILDREN {
         usage.ru_utime = Time::from_ns(call.world.process_of(call.tid).cpu_ns);
     }
     call.memory.set(result, usage)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn setrlimit(call: &mut Call<'_>, resource: u32, new: Pointer<u64>) -> Outcome {
@@ -72,7 +75,7 @@ pub fn prlimit(
         call.world.threads.values().any(|it| matches!(it.state, State::Vforked(child) if child == call.tid))
     };
     if !limits_itself || !layout.is_gap_mapped || has_memory_of_parent() {
-        return Ok(Step::Pass);
+        return Ok(Disposition::Pass);
     }
     // The thread can make only one call, so the supervisor sets the limit.
     let limits =
@@ -83,31 +86,31 @@ pub fn prlimit(
     let former =
         [former.current, former.maximum].map(|limit| limit.unwrap_or(libc::RLIM_INFINITY).to_le_bytes());
     call.memory.write_optional(old.0, former.as_flattened())?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn times(call: &mut Call<'_>, result: Pointer<libc::tms>) -> Outcome {
     let tms_utime = ticks(call.world.process_of(call.tid).cpu_ns).cast_signed();
     call.memory.set_optional(result, libc::tms { tms_utime, ..Readable::zeroed() })?;
-    Ok(Step::Return(ticks(call.now_ns(Scale::Monotonic)).cast_signed()))
+    Ok(Disposition::Return(ticks(call.now_ns(ClockKind::Monotonic)).cast_signed()))
 }
 
 pub fn sysinfo(call: &mut Call<'_>, result: Pointer<libc::sysinfo>) -> Outcome {
-    call.note_made_up(Measurement::FreeMemory);
+    call.note_faked(Measurement::FreeMemory);
     call.memory.write(result.0, &[0; size_of::<libc::sysinfo>()])?;
     call.memory
-        .set(result.field(offset_of!(libc::sysinfo, uptime)), call.now_ns(Scale::Monotonic) / SECOND)?;
+        .set(result.field(offset_of!(libc::sysinfo, uptime)), call.now_ns(ClockKind::Monotonic) / SECOND)?;
     call.memory.set(result.field(offset_of!(libc::sysinfo, totalram)), MEMORY_BYTES)?;
     call.memory.set(result.field(offset_of!(libc::sysinfo, freeram)), FREE_MEMORY_BYTES)?;
     call.memory.set(result.field(offset_of!(libc::sysinfo, procs)), 1_u16)?;
     call.memory.set(result.field(offset_of!(libc::sysinfo, mem_unit)), 1_u32)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn getcpu(call: &mut Call<'_>, cpu: Pointer<u32>, node: Pointer<u32>) -> Outcome {
     call.memory.set_optional(cpu, call.tid.cast_unsigned() % call.world.processors)?;
     call.memory.set_optional(node, 0)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn sched_getaffinity(call: &mut Call<'_>, tid: Tid, length: u32, mask: Pointer<u64>) -> Outcome {
@@ -118,12 +121,12 @@ pub fn sched_getaffinity(call: &mut Call<'_>, tid: Tid, length: u32, mask: Point
         return Err(Errno::SRCH.into());
     }
     call.memory.set(mask, (1 << call.world.processors) - 1)?;
-    Ok(Step::Return(8))
+    Ok(Disposition::Return(8))
 }
 
 pub fn sched_getparam(call: &mut Call<'_>, _: Tid, priority: Pointer<i32>) -> Outcome {
     call.memory.set(priority, 0)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 /// Clears the three real times of a segment of shared memory.
@@ -136,7 +139,8 @@ pub fn shmctl(call: &mut Call<'_>, _id: i32, command: i32, state: Pointer<shmid_
     })
 }
 
-/// Replaces the real times of a set of semaphores. Programs look only at whether the first is set.
+/// Replaces the real timestamps of a semaphore set with 0 or 1. Programs only check whether `sem_otime` is
+/// nonzero.
 pub fn semctl(
     call: &mut Call<'_>,
     _id: i32,
@@ -169,7 +173,7 @@ pub fn semtimedop(
 ) -> Outcome {
     const NO_WAIT: i16 = libc::IPC_NOWAIT as i16;
     call.time_out_after(call.memory.timeout_ns(timeout)?);
-    // The limit of older kernels, which the scratch space holds.
+    // 32 is `SEMOPM` of older kernels, and that many operations fit in the scratch space.
     if count > 32 {
         return Err(Errno::TOOBIG.into());
     }
@@ -182,7 +186,7 @@ pub fn semtimedop(
         || original.iter().any(|it| it.sem_flg & NO_WAIT != 0)
         || call.has_timed_out()
     {
-        return Ok(Step::Return(result));
+        return Ok(Disposition::Return(result));
     }
     call.fail_if_stopped();
     if call.is_interrupted()? { Err(Errno::INTR.into()) } else { call.retry() }

@@ -5,14 +5,15 @@ use rustix::io::Errno;
 use syscalls::Sysno;
 
 use super::arguments::Emulation;
-use super::call::{Call, Outcome, Step};
+use super::call::{Call, Disposition, Outcome};
 use super::{
     asynchronous, files, io, options, paths, processes, receive, signal_files, signals, sockets, system,
     timers,
 };
 
 pub enum Treatment {
-    /// The kernel carries it out without a stop. It never waits for another thread, and its result depends only on earlier calls.
+    /// The kernel carries it out without a stop. It never waits for another thread, and its result depends
+    /// only on earlier calls.
     Deterministic,
     Emulated(fn(&mut Call<'_>) -> Outcome),
     /// It fails as on a kernel without the feature, and is reported as missing.
@@ -27,7 +28,7 @@ macro_rules! emulated {
 
 #[rustfmt::skip]
 pub fn treatment(call: Sysno) -> Treatment {
-    // These names are calls too, and the modules must win.
+    // These modules are named like variants of `Sysno`, so import them explicitly to shadow the glob.
     use super::{futex, poll, time};
     use Sysno::*;
     use Treatment::{Deterministic, Emulated, Fails};
@@ -47,7 +48,8 @@ pub fn treatment(call: Sysno) -> Treatment {
         | lsetxattr | listxattr | llistxattr | flistxattr | lremovexattr | pipe | pipe2 | eventfd | eventfd2
         | inotify_init | inotify_init1 | inotify_add_watch | inotify_rm_watch | epoll_create | epoll_create1
         | epoll_ctl => Deterministic,
-        // Its flags are in memory. What it creates gets its time when it is first seen, and a FIFO that blocks ends the run.
+        // `openat2` is not intercepted. A file that it creates gets its timestamp when first seen, and
+        // blocking on a FIFO ends the run.
         openat2 => Deterministic,
         open => emulated!(paths::open),
         openat => emulated!(paths::openat),
@@ -172,13 +174,13 @@ pub fn treatment(call: Sysno) -> Treatment {
         prlimit64 => emulated!(system::prlimit),
         setsid => emulated!(processes::setsid),
         getsid => emulated!(processes::getsid),
-        exit_group => Emulated(|_| Ok(Step::Pass)),
+        exit_group => Emulated(|_| Ok(Disposition::Pass)),
         exit => emulated!(processes::exit),
         wait4 => emulated!(processes::wait4),
         waitid => emulated!(processes::waitid),
         prctl => emulated!(processes::prctl),
 
-        // The machine has nothing else to do.
+        // System information, which describes an otherwise idle machine.
         getrandom => emulated!(system::getrandom),
         uname => emulated!(system::uname),
         getrusage => emulated!(system::getrusage),
@@ -187,13 +189,14 @@ pub fn treatment(call: Sysno) -> Treatment {
         getcpu => emulated!(system::getcpu),
         sched_getaffinity => emulated!(system::sched_getaffinity),
         sched_getparam => emulated!(system::sched_getparam),
-        getpriority => Emulated(|_| Ok(Step::Return(system::NORMAL_PRIORITY))),
+        getpriority => Emulated(|_| Ok(Disposition::Return(system::NORMAL_PRIORITY))),
         sched_get_priority_max | sched_get_priority_min => Deterministic,
 
         // Harmless: they only make some orders of threads more likely than others.
         sched_setaffinity | sched_setparam | sched_setscheduler | sched_getscheduler | setpriority | ioprio_set
-        | ioprio_get => Emulated(|_| Ok(Step::Return(0))),
-        // Harmless: libraries ask whether these exist, and get the same effect from an older call, or lose only speed.
+        | ioprio_get => Emulated(|_| Ok(Disposition::Return(0))),
+        // Harmless: libraries ask whether these exist, and get the same effect from an older call, or lose
+        // only speed.
         clone3 | rseq | fchmodat2 | get_mempolicy | set_mempolicy | mbind | sched_getattr | sched_setattr | pkey_alloc
         | map_shadow_stack | mseal => Emulated(|_| Err(Errno::NOSYS.into())),
 

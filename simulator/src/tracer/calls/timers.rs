@@ -1,7 +1,8 @@
-//! Timers. None of the kernel's is ever armed: [`fire_timers`] sends the signals, and sets the counts of timerfds.
+//! Timers. None of the kernel's is ever armed: [`fire_timers`] sends the signals, and sets the counts of
+//! timerfds.
 //!
-//! All timerfds have the same inode. To tell them apart, under any descriptor and in any process, each carries a *tag* as the interval of
-//! its real timer.
+//! All timerfds have the same inode. To tell them apart, under any descriptor and in any process, each
+//! carries a *tag* as the interval of its real timer.
 
 use std::os::fd::AsFd;
 
@@ -11,8 +12,8 @@ use rustix::io::Errno;
 use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec};
 
 use super::arguments::Fd;
-use super::call::{Call, Descriptor, Outcome, Step};
-use crate::tracer::clock::{Deadline, MICROSECOND, SECOND, Scale};
+use super::call::{Call, Descriptor, Disposition, Outcome};
+use crate::tracer::clock::{ClockKind, Deadline, MICROSECOND, SECOND};
 use crate::tracer::memory::{Pointer, Time};
 use crate::tracer::sys::{self, Readable, Tid};
 use crate::tracer::world::{Expiry, Timer, TimerId, World};
@@ -22,17 +23,20 @@ fn setting<T: Time>(call: &mut Call<'_>, id: TimerId) -> (T, T) {
     let Some(&Timer { deadline: Some(deadline), interval_ns, .. }) = call.world.timers.get(&id) else {
         return (T::from_ns(0), T::from_ns(0));
     };
-    (T::from_ns(interval_ns), T::from_ns((deadline.at_ns - call.now_ns(deadline.scale)).max(MICROSECOND)))
+    (
+        T::from_ns(interval_ns),
+        T::from_ns((deadline.at_ns - call.now_ns(deadline.clock_kind)).max(MICROSECOND)),
+    )
 }
 
 fn write_setting(call: &mut Call<'_>, id: TimerId, result: Pointer<itimerspec>) -> Outcome {
     let (it_interval, it_value) = setting(call, id);
     call.memory.set_optional(result, itimerspec { it_interval, it_value })?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
-fn unset_timer(call: &Call<'_>, scale: Scale, expiry: Expiry) -> Timer {
-    Timer { machine: call.machine, scale, deadline: None, interval_ns: 0, expiry }
+fn unset_timer(call: &Call<'_>, clock_kind: ClockKind, expiry: Expiry) -> Timer {
+    Timer { machine: call.machine, clock_kind, deadline: None, interval_ns: 0, expiry }
 }
 
 fn set_timer(
@@ -46,17 +50,23 @@ fn set_timer(
     let new = call.memory.get(new)?;
     let (interval_ns, value_ns) = (new.it_interval.to_ns()?, new.it_value.to_ns()?);
     write_setting(call, id, old)?;
-    let deadline =
-        if is_absolute { Deadline { scale: timer.scale, at_ns: value_ns } } else { call.after(value_ns) };
+    let deadline = if is_absolute {
+        Deadline { clock_kind: timer.clock_kind, at_ns: value_ns }
+    } else {
+        call.after(value_ns)
+    };
     call.world
         .timers
         .insert(id, Timer { deadline: (value_ns > 0).then_some(deadline), interval_ns, ..timer });
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 fn set_alarm(call: &mut Call<'_>, value_ns: i64, interval_ns: i64) {
-    let timer =
-        unset_timer(call, Scale::Monotonic, Expiry::Signal { signal: libc::SIGALRM, thread: None, value: 0 });
+    let timer = unset_timer(
+        call,
+        ClockKind::Monotonic,
+        Expiry::Signal { signal: libc::SIGALRM, thread: None, value: 0 },
+    );
     let deadline = (value_ns > 0).then(|| call.after(value_ns));
     call.world.timers.insert(TimerId::Alarm(call.process), Timer { deadline, interval_ns, ..timer });
 }
@@ -65,7 +75,7 @@ pub fn alarm(call: &mut Call<'_>, seconds: u32) -> Outcome {
     let remaining_ns = setting::<libc::timespec>(call, TimerId::Alarm(call.process)).1.to_ns()?;
     set_alarm(call, i64::from(seconds) * SECOND, 0);
     // Linux rounds to the nearest second, but not to 0.
-    Ok(Step::Return(((remaining_ns + SECOND / 2) / SECOND).max((remaining_ns > 0).into())))
+    Ok(Disposition::Return(((remaining_ns + SECOND / 2) / SECOND).max((remaining_ns > 0).into())))
 }
 
 pub fn setitimer(
@@ -82,7 +92,7 @@ pub fn setitimer(
     } else if value_ns != 0 {
         call.note_missing("timers of CPU time");
     }
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn getitimer(call: &mut Call<'_>, which: i32, result: Pointer<itimerval>) -> Outcome {
@@ -95,7 +105,7 @@ pub fn getitimer(call: &mut Call<'_>, which: i32, result: Pointer<itimerval>) ->
         _ => return Err(Errno::INVAL.into()),
     };
     call.memory.set_optional(result, value)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 pub fn timer_create(
@@ -104,7 +114,7 @@ pub fn timer_create(
     event: Pointer<sigevent>,
     result: Pointer<i32>,
 ) -> Outcome {
-    let scale = Scale::of(clock).ok_or_else(|| call.deny("timers of CPU time", Errno::OPNOTSUPP))?;
+    let clock_kind = ClockKind::of(clock).ok_or_else(|| call.deny("timers of CPU time", Errno::OPNOTSUPP))?;
     let is_free = |number: &i32| !call.world.timers.contains_key(&TimerId::Posix(call.process, *number));
     let number = (0..i32::MAX).find(is_free).ok_or(Errno::AGAIN)?;
     let expiry = match (!event.is_null()).then(|| call.memory.get(event)).transpose()? {
@@ -117,8 +127,8 @@ pub fn timer_create(
         },
     };
     call.memory.set(result, number)?;
-    call.world.timers.insert(TimerId::Posix(call.process, number), unset_timer(call, scale, expiry));
-    Ok(Step::Return(0))
+    call.world.timers.insert(TimerId::Posix(call.process, number), unset_timer(call, clock_kind, expiry));
+    Ok(Disposition::Return(0))
 }
 
 pub fn timer_settime(
@@ -141,7 +151,7 @@ pub fn timer_gettime(call: &mut Call<'_>, number: i32, result: Pointer<itimerspe
 
 pub fn timer_delete(call: &mut Call<'_>, number: i32) -> Outcome {
     call.world.timers.remove(&TimerId::Posix(call.process, number)).ok_or(Errno::INVAL)?;
-    Ok(Step::Return(0))
+    Ok(Disposition::Return(0))
 }
 
 /// Returns the tag of a timerfd, which is odd for a wall clock, and 0 for one that stands in for a signalfd.
@@ -153,7 +163,7 @@ pub fn timerfd_create(call: &mut Call<'_>, clock: i32) -> Outcome {
     call.execute_then(|call, fd| {
         call.world.next_ticket += 1;
         let tag = 2 * (call.world.next_ticket.cast_signed() % (SECOND / 2))
-            + i64::from(Scale::of(clock) == Some(Scale::Wall));
+            + i64::from(ClockKind::of(clock) == Some(ClockKind::Wall));
         let real =
             Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: tag }, it_value: Timespec::default() };
         rustix::time::timerfd_settime(call.copy_of(fd as Fd)?, TimerfdTimerFlags::empty(), &real)?;
@@ -174,8 +184,8 @@ pub fn timerfd_settime(
         call.note_missing("TFD_TIMER_CANCEL_ON_SET");
     }
     take_expirations(&file)?;
-    let scale = if tag % 2 == 1 { Scale::Wall } else { Scale::Monotonic };
-    let timer = unset_timer(call, scale, Expiry::File(call.process, fd));
+    let clock_kind = if tag % 2 == 1 { ClockKind::Wall } else { ClockKind::Monotonic };
+    let timer = unset_timer(call, clock_kind, Expiry::File(call.process, fd));
     set_timer(call, TimerId::File(tag), timer, flags & libc::TFD_TIMER_ABSTIME != 0, new, old)
 }
 
@@ -198,7 +208,7 @@ pub fn fire_timers(world: &mut World) -> Option<i64> {
     world.timers.retain(|&id, timer| {
         if let Some(deadline) = timer.deadline
             && let late_ns @ 0.. =
-                world.machines[&timer.machine].clock.read(deadline.scale, world.now_ns) - deadline.at_ns
+                world.machines[&timer.machine].clock.read(deadline.clock_kind, world.now_ns) - deadline.at_ns
         {
             let count = 1 + late_ns.checked_div(timer.interval_ns).unwrap_or(0);
             let at_ns = deadline.at_ns.saturating_add(count.saturating_mul(timer.interval_ns));
@@ -240,7 +250,8 @@ fn fire(world: &mut World, id: TimerId, timer: Timer, count: u64) -> Result<(), 
     Ok(())
 }
 
-/// Finds an open timerfd. If it is no longer where it was `last` seen, searches all descriptors on its machine.
+/// Finds an open timerfd. If it is no longer where it was `last` seen, searches all descriptors on its
+/// machine.
 fn find_timerfd(world: &World, tag: i64, timer: Timer, last: (Tid, Fd)) -> Option<(Descriptor, Tid, Fd)> {
     let descriptors = |&process: &Tid| {
         let entries = std::fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();

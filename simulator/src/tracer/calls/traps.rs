@@ -1,6 +1,6 @@
 //! Fires the [traps](Trap) that are armed at [messages](crate::tracer::messages).
 
-use super::call::{Call, Failure, Outcome, Step};
+use super::call::{Call, Disposition, Failure, Outcome};
 use super::signals;
 use crate::control::{Trap, TrapAction};
 use crate::error::Doing;
@@ -28,8 +28,8 @@ pub fn around(
             let node = Vec::from_iter(
                 call.world.processes.keys().copied().filter(|pid| descends_from(*pid, daemon)),
             );
-            if let Step::Gone = signals::send(call, &node, None, signal)? {
-                return Ok(Step::Gone);
+            if let Disposition::Gone = signals::send(call, &node, None, signal)? {
+                return Ok(Disposition::Gone);
             }
         }
     }

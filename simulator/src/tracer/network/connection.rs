@@ -1,7 +1,7 @@
 //! [`Connection`]: the segments in flight between two sockets.
 //!
-//! Each program's socket is a Unix socket whose peer the supervisor holds. The kernel thus does the buffering and the polling, and no
-//! kernel timer is involved.
+//! Each program's socket is a Unix socket whose peer the supervisor holds. The kernel thus does the buffering
+//! and the polling, and no kernel timer is involved.
 
 use std::collections::VecDeque;
 use std::net::SocketAddrV4;
@@ -17,10 +17,12 @@ use crate::tracer::clock::{MILLISECOND, SECOND};
 pub const CLIENT: usize = 0;
 pub const SERVER: usize = 1;
 
-/// The bytes in flight at which the sender's buffer starts to fill.
+/// The send window. Beyond it, data stays in the sender's socket buffer, which creates backpressure. It
+/// trades throughput on slow links against the supervisor's memory.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// How long a segment waits if the receiver has no room for it.
+/// The delay before a delivery to a full receiver is retried. It trades latency against the CPU time of the
+/// retries.
 pub const RETRY_NS: i64 = 2 * MILLISECOND;
 
 /// How long the end that closes first holds its port: `TIME_WAIT`.
@@ -42,7 +44,8 @@ impl Segment {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The client has sent a SYN. Its socket is filled with this many bytes, so that it does not poll as writable.
+    /// The client has sent a SYN. Its socket is filled with this many bytes, so that it does not poll as
+    /// writable.
     Connecting {
         filler_bytes: usize,
     },
@@ -61,7 +64,8 @@ pub struct End {
     pub has_told_of_connect: bool,
     /// Whether closing the socket resets the connection: `SO_LINGER` with a time of 0.
     pub resets_on_close: bool,
-    /// Whether the program has shut its socket down for reading, which the Unix socket takes for closing it.
+    /// Whether the program has called `shutdown(SHUT_RD)`, which on a Unix socket looks like a close to the
+    /// sender.
     pub has_stopped_reading: bool,
     /// Whether a socket with `SO_REUSEADDR` can be bound to its port.
     pub reuses_address: bool,
@@ -146,7 +150,8 @@ impl End {
         }
         // Closing a Unix socket with unread bytes would raise a second error.
         while recv(&socket, &mut [0; 4096], RecvFlags::DONTWAIT).is_ok_and(|(count, _)| count > 0) {}
-        // After a FIN, reads keep returning the end of the stream, and the Unix socket gives EPIPE for writes by itself.
+        // After a FIN, reads keep returning the end of the stream, and the Unix socket gives EPIPE for writes
+        // by itself.
         self.error = (!self.has_received_fin).then_some(error);
     }
 }
@@ -161,7 +166,7 @@ pub struct Connection {
     pub ends: [End; 2],
 }
 
-/// What moving a connection's segments needs.
+/// The context that a connection needs to send and deliver segments.
 pub struct Wire<'a> {
     pub links: &'a mut Links,
     pub now_ns: i64,
@@ -191,7 +196,8 @@ impl Connection {
         ));
     }
 
-    /// Takes what the programs have written, and delivers what has arrived. Returns when it must be called again.
+    /// Takes what the programs have written, and delivers what has arrived. Returns when it must be called
+    /// again.
     pub fn advance(&mut self, wire: &mut Wire<'_>) -> Option<i64> {
         for from in [CLIENT, SERVER] {
             self.collect(from, wire);
@@ -227,7 +233,7 @@ impl Connection {
             || links.is_cut(self.link(1 - from), false)
     }
 
-    /// Probes the peer or gives up, if it is time for that.
+    /// Sends a keepalive probe or times the connection out, if either is due.
     fn time_out(&mut self, side: usize, wire: &mut Wire<'_>) {
         while let Some((at_ns, action)) = self.ends[side].next_action()
             && at_ns <= wire.now_ns
@@ -243,7 +249,8 @@ impl Connection {
         }
     }
 
-    /// Schedules the retransmission of held segments whose link is whole again. Returns whether there were any.
+    /// Schedules the retransmission of held segments whose link is whole again. Returns whether there were
+    /// any.
     pub fn release(&mut self, links: &Links, now_ns: i64) -> bool {
         let mut has_released = false;
         for from in [CLIENT, SERVER] {
@@ -335,7 +342,7 @@ impl Connection {
         if let Some(rest) = rest {
             end.outgoing.push_front((now_ns + RETRY_NS, rest));
         }
-        // A receiver without room answers too, but only progress satisfies `TCP_USER_TIMEOUT`.
+        // A full receiver still acknowledges, but only progress resets `TCP_USER_TIMEOUT`.
         if is_answered && !end.is_connecting() && (is_delivered || end.timeouts.user_ns.is_none()) {
             end.timeouts.note_answer(now_ns, !end.outgoing.is_empty());
         }
@@ -385,7 +392,8 @@ impl Connection {
             Some(Err(Errno::AGAIN)) => 0,
             Some(Err(_)) if end.has_stopped_reading && !end.has_sent_fin => bytes.len(),
             Some(Err(_)) | None => {
-                // The connection is gone at this end. What the program sent before it closed the socket still arrives before the reset.
+                // The connection is gone at this end. What the program sent before it closed the socket still
+                // arrives before the reset.
                 self.collect(to, wire);
                 (self.ends[to].socket, self.ends[to].state) = (None, State::Broken);
                 self.send(to, Segment::Reset, wire.links, wire.now_ns);

@@ -1,4 +1,5 @@
-//! UDP. A program's socket is a Unix datagram socket, and the supervisor sends to it from a socket that is named after the sender.
+//! UDP. A program's socket is a Unix datagram socket, and the supervisor sends to it from a socket that is
+//! named after the sender.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::BorrowedFd;
@@ -11,7 +12,8 @@ use super::{Network, Protocol, SocketId, name, unix_socket};
 /// The most that a datagram carries over IPv4.
 const LARGEST_BYTES: usize = 65_507;
 
-/// The start of the name of the supervisor's socket. The sender's address, the time of arrival and a serial number follow.
+/// The start of the name of the supervisor's socket. The sender's address, the time of arrival and a serial
+/// number follow.
 const SENDER: &str = "labrys-sender ";
 
 /// Takes the place of the sender's address in the name if the datagram stands for an ICMP error.
@@ -28,7 +30,8 @@ pub struct Datagram {
 }
 
 impl Network {
-    /// Returns the address from which a socket sends to `to`, and the machine of `to`. Binds the socket if it is not bound.
+    /// Returns the address from which a socket sends to `to`, and the machine of `to`. Binds the socket if it
+    /// is not bound.
     pub fn route(
         &mut self,
         id: SocketId,
@@ -98,12 +101,12 @@ impl Network {
         &self,
         sender: &str,
         (machine, to): (Ipv4Addr, SocketAddrV4),
-        lot: u16,
+        flow: u16,
         bytes: &[u8],
     ) -> Result<usize> {
         let ours = unix_socket(Protocol::Udp)?;
         net::bind(&ours, &name(&format!("{SENDER}{sender}"))?)?;
-        self.ports.reach((Protocol::Udp, machine), to, lot.into(), |name| {
+        self.ports.reach((Protocol::Udp, machine), to, flow.into(), |name| {
             net::sendto(&ours, bytes, SendFlags::empty(), name)
         })
     }
@@ -113,12 +116,12 @@ impl Network {
 #[derive(Clone, Copy)]
 pub struct Arrival {
     pub from: SocketAddrV4,
-    /// In true time.
+    /// The true time of arrival.
     pub at_ns: i64,
 }
 
-/// Returns the next datagram that a socket will receive. A connected socket first discards those of others than its `peer`, and fails once
-/// if that has refused a datagram.
+/// Peeks at the next datagram of a socket. A connected socket first discards datagrams that are not from
+/// `peer`, and fails once with `ECONNREFUSED` if the peer's port was closed.
 pub fn next_arrival(file: BorrowedFd<'_>, peer: Option<SocketAddrV4>) -> Result<Option<Arrival>> {
     let peek = || {
         let (_, _, sender) = net::recvfrom(file, &mut [0; 0], RecvFlags::PEEK | RecvFlags::DONTWAIT).ok()?;

@@ -10,14 +10,16 @@ use rand::Rng as _;
 use crate::control::{Degradation, Impairment};
 use crate::tracer::clock::MICROSECOND;
 
-/// The least time for which Linux waits before it sends a segment again.
+/// Linux's minimum retransmission timeout, `TCP_RTO_MIN`.
 pub const RETRANSMISSION_US: u64 = 200_000;
 
-/// One in so many writes that need several packets arrives in parts.
+/// A write that spans several packets is split with probability 1/n. Splits expose code that mishandles short
+/// reads, but each costs more system calls.
 const SPLIT_ONE_IN: u32 = 3;
 
-/// How often one segment can be lost.
-const MOST_LOSSES: usize = 4;
+/// The maximum number of consecutive losses of one segment. With exponential backoff, it caps the delay at 3
+/// s.
+const MAX_LOSSES: usize = 4;
 
 /// The sending and the receiving address.
 pub type Link = (Ipv4Addr, Ipv4Addr);
@@ -108,7 +110,8 @@ impl Links {
         })
     }
 
-    /// Counts a TCP segment with so many bytes of data. Returns its latency, or `None` if it resets its connection.
+    /// Accounts for a TCP segment with a payload of `bytes`. Returns its latency in nanoseconds, or `None` if
+    /// it resets its connection.
     pub fn send(&mut self, link: Link, bytes: usize, now_ns: i64) -> Option<i64> {
         *self.used.entry(link).or_default() += bytes as u64;
         let usual_us = self.usual_latency_us(link);
@@ -124,7 +127,7 @@ impl Links {
                 }
                 Impairment::Degrade(how) => {
                     // Each loss doubles the time until the next attempt.
-                    let losses = (0..MOST_LOSSES).take_while(|_| happens(how.loss_permille, random)).count();
+                    let losses = (0..MAX_LOSSES).take_while(|_| happens(how.loss_permille, random)).count();
                     let waited_us = RETRANSMISSION_US * ((1 << losses) - 1);
                     let extra_us = rule.delay_us(&how, bytes, now_ns, random).saturating_add(waited_us);
                     rule.affected += i64::from(extra_us > 0 || happens(how.duplicate_permille, random));
@@ -157,7 +160,8 @@ impl Links {
             .collect()
     }
 
-    /// Returns how many of these bytes arrive before the rest. Bytes beyond the first packet may come later, and be read on their own.
+    /// Returns how many of these bytes arrive before the rest. Bytes beyond the first packet may come later,
+    /// and be read on their own.
     pub fn first_part(&mut self, link: Link, bytes: usize) -> usize {
         let packet_bytes = packet_bytes(link);
         let random = stream(&mut self.random, self.seed, link);

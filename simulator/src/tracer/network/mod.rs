@@ -1,7 +1,7 @@
 //! [`Network`]: simulated TCP and UDP over IPv4. As on real nodes, the only address of IPv6 is `::1`.
 //!
-//! A program's socket is really a Unix socket. Binding it gives it an abstract name that holds its machine and address, so the kernel
-//! knows which ports are in use, and frees them on close.
+//! A program's socket is really a Unix socket. Binding it gives it an abstract name that holds its machine
+//! and address, so the kernel knows which ports are in use, and frees them on close.
 
 mod connection;
 mod datagrams;
@@ -28,7 +28,8 @@ pub use self::links::{Rule, packet_bytes};
 use self::ports::{BOTH_FAMILIES, IPV6_LOOPBACK, IPV6_ONLY, Ports};
 pub use self::timeouts::Keepalive;
 
-/// The most that one segment carries, and the most filler that a socket gets.
+/// The size of the transfer buffer, which limits a segment and the filler of [`State::Connecting`]. It
+/// exceeds Linux's default socket buffer of 208 KiB, so one read usually drains a socket.
 const SCRATCH_BYTES: usize = 1 << 18;
 
 /// The name of the supervisor's socket, to which all client sockets are connected.
@@ -48,7 +49,7 @@ pub enum Protocol {
     Netlink,
 }
 
-/// A socket of a program that is not a Unix socket.
+/// A simulated TCP, UDP or netlink socket.
 pub struct Socket {
     pub machine: Ipv4Addr,
     pub protocol: Protocol,
@@ -83,8 +84,8 @@ impl Socket {
         }
     }
 
-    /// Returns an address as the program sees it.
-    pub fn shown(&self, address: SocketAddrV4) -> SocketAddr {
+    /// Converts an internal address to the one that the program sees.
+    pub fn program_address(&self, address: SocketAddrV4) -> SocketAddr {
         match *address.ip() {
             _ if !self.is_ipv6 => address.into(),
             Ipv4Addr::UNSPECIFIED | IPV6_ONLY => (Ipv6Addr::UNSPECIFIED, address.port()).into(),
@@ -93,8 +94,8 @@ impl Socket {
         }
     }
 
-    /// Returns the address that the program means.
-    pub fn meant(&self, address: SocketAddr) -> Result<SocketAddrV4> {
+    /// Converts a program's address to the internal form, which is always IPv4.
+    pub fn internal_address(&self, address: SocketAddr) -> Result<SocketAddrV4> {
         let ip = match address {
             SocketAddr::V4(address) => *address.ip(),
             SocketAddr::V6(_) if !self.is_ipv6 => return Err(Errno::AFNOSUPPORT),
@@ -139,7 +140,8 @@ pub struct Network {
 
 impl Network {
     pub fn new(seed: Seed) -> Result<Network> {
-        // The default is ten. A kernel that does not let a user namespace change it loses datagrams earlier.
+        // Raise the datagram queue length from its default of 10. If the kernel forbids that in a user
+        // namespace, datagrams are dropped sooner.
         let _ = std::fs::write("/proc/sys/net/unix/max_dgram_qlen", "1024");
         let switch = unix_socket(Protocol::Tcp)?;
         net::bind(&switch, &name(SWITCH)?)?;
@@ -167,7 +169,7 @@ impl Network {
         Some((&mut ends[side], peer))
     }
 
-    /// Returns whether a socket is the end of a connection that has opened it.
+    /// Returns whether a socket is the client end of a connection.
     pub fn is_client(&self, id: SocketId) -> bool {
         self.sockets.get(&id).and_then(|socket| socket.end).is_some_and(|(_, side)| side == CLIENT)
     }
@@ -196,7 +198,7 @@ impl Network {
         self.agenda.extend(due_ns.map(|due_ns| (due_ns, index)));
     }
 
-    /// Emulates bind(2). Port 0 stands for any free port. O(connections) for another.
+    /// Emulates bind(2). Port 0 stands for any free port. Binding a specific TCP port takes O(connections).
     pub fn bind(
         &mut self,
         id: SocketId,
@@ -240,7 +242,8 @@ impl Network {
         Ok(())
     }
 
-    /// Returns the TCP sockets of a machine that are bound and still open, or connected, each with its address and that of its peer.
+    /// Returns the TCP sockets of a machine that are bound and still open, or connected, each with its
+    /// address and that of its peer.
     pub fn open_sockets(&self, machine: Ipv4Addr) -> Vec<(SocketId, SocketAddrV4, Option<SocketAddrV4>)> {
         let open = Ports::open_sockets();
         let describe = |(&id, socket): (&SocketId, &Socket)| match socket.end {

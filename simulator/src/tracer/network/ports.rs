@@ -1,4 +1,5 @@
-//! [`Ports`]: which socket is bound to which address. The name of its Unix socket says so, and the kernel frees that on close.
+//! [`Ports`]: which socket is bound to which address. The name of its Unix socket says so, and the kernel
+//! frees that on close.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -11,6 +12,7 @@ use rustix::net::{self, SocketAddrUnix};
 
 use super::{Protocol, SocketId, name, unix_socket};
 
+/// Linux's default `ip_local_port_range`.
 const EPHEMERAL_PORTS: std::ops::Range<u16> = 32_768..61_000;
 
 /// Stands for `::` in a socket with `IPV6_V6ONLY`, which only `::1` can reach.
@@ -28,7 +30,8 @@ type Space = (Protocol, Ipv4Addr);
 pub struct Ports {
     seed: Seed,
     last_ephemeral: BTreeMap<Ipv4Addr, u16>,
-    /// The most sockets that have shared an address at once (`SO_REUSEPORT`). They have the slots from 1 on, and any other socket has 0.
+    /// The peak number of `SO_REUSEPORT` sockets on each address. They use the slots from 1 up; an exclusive
+    /// socket uses slot 0.
     sharers: BTreeMap<(Space, SocketAddrV4), usize>,
 }
 
@@ -75,7 +78,8 @@ impl Ports {
         self.sharers.get(&(space, address)).copied().unwrap_or(0)
     }
 
-    /// Returns whether no socket is bound to the address, or to one that overlaps it. With `is_shared`, sockets that share do not count.
+    /// Returns whether no socket is bound to the address, or to one that overlaps it. With `is_shared`,
+    /// sockets that share do not count.
     fn is_free(&self, space: Space, address: SocketAddrV4, is_shared: bool) -> bool {
         let of_ipv4 = vec![Ipv4Addr::UNSPECIFIED, space.1, Ipv4Addr::LOCALHOST];
         let of_ipv6 = vec![IPV6_ONLY, IPV6_LOOPBACK];
@@ -92,21 +96,21 @@ impl Ports {
         })
     }
 
-    /// Calls `attempt` with the name of each socket that could receive what is sent to `address`, until one does not refuse. `lot` chooses
-    /// among those that share.
+    /// Calls `attempt` with the name of each socket that could receive what is sent to `address`, until one
+    /// does not refuse. A hash of `flow` chooses among `SO_REUSEPORT` sockets.
     pub fn reach<T>(
         &self,
         space: Space,
         address: SocketAddrV4,
-        lot: usize,
+        flow: usize,
         attempt: impl Fn(&SocketAddrUnix) -> Result<T>,
     ) -> Result<T> {
         let whole_family = if *address.ip() == IPV6_LOOPBACK { IPV6_ONLY } else { Ipv4Addr::UNSPECIFIED };
         for ip in [*address.ip(), whole_family, BOTH_FAMILIES] {
             let address = SocketAddrV4::new(ip, address.port());
             let count = self.sharer_count(space, address);
-            let lot = xxhash_rust::xxh3::xxh3_64(&lot.to_le_bytes()) as usize >> 1;
-            for slot in (0..count).map(|offset| 1 + (lot + offset) % count).chain([0]) {
+            let flow = xxhash_rust::xxh3::xxh3_64(&flow.to_le_bytes()) as usize >> 1;
+            for slot in (0..count).map(|offset| 1 + (flow + offset) % count).chain([0]) {
                 match attempt(&port_name(space, address, slot)?) {
                     Err(Errno::CONNREFUSED) => {}
                     result => return result,

@@ -5,14 +5,15 @@ use crate::tracer::clock::{MICROSECOND, MILLISECOND, SECOND};
 
 pub const RETRANSMISSION_NS: i64 = RETRANSMISSION_US.cast_signed() * MICROSECOND;
 
-/// The first interval between two SYNs, and the longest between any two attempts.
+/// The initial retransmission timeout of a SYN: Linux's `TCP_TIMEOUT_INIT`.
 const SYN_INTERVAL_NS: i64 = SECOND;
-const LONGEST_INTERVAL_NS: i64 = 120 * SECOND;
+/// The maximum retransmission timeout: Linux's `TCP_RTO_MAX`.
+const MAX_INTERVAL_NS: i64 = 120 * SECOND;
 
 /// When Linux gives up on data, with the default of `tcp_retries2`.
 const GIVE_UP_NS: i64 = 924_600 * MILLISECOND;
 
-/// How long a receiver holds back an acknowledgement, so that its reply can carry it.
+/// How long a receiver delays an acknowledgement, so that its reply can carry it: Linux's `TCP_DELACK_MIN`.
 const DELAYED_ACK_NS: i64 = 40 * MILLISECOND;
 
 #[derive(Clone, Copy)]
@@ -31,7 +32,7 @@ pub struct Timeouts {
     pub syn_retries: i64,
     /// When the peer was last heard from.
     heard_ns: i64,
-    /// Since when something that was sent waits for an acknowledgement.
+    /// The time since which sent data has been unacknowledged.
     unanswered_since_ns: Option<i64>,
     unanswered_probes: i64,
     /// When the peer got the last segment, if its acknowledgement may still come with a reply.
@@ -76,7 +77,8 @@ impl Timeouts {
         self.unanswered_since_ns.is_some()
     }
 
-    /// Returns whether the first retransmission is past. From then on, nothing new is sent until an acknowledgement comes.
+    /// Returns whether the first retransmission is past. From then on, nothing new is sent until an
+    /// acknowledgement comes.
     pub fn is_stuck(&self, now_ns: i64) -> bool {
         self.unanswered_since_ns.is_some_and(|since_ns| now_ns - since_ns >= RETRANSMISSION_NS)
     }
@@ -86,7 +88,7 @@ impl Timeouts {
         let mut interval_ns = if is_connecting { SYN_INTERVAL_NS } else { RETRANSMISSION_NS };
         let mut at_ns = self.unanswered_since_ns.unwrap_or(now_ns) + interval_ns;
         while at_ns < now_ns {
-            interval_ns = (2 * interval_ns).min(LONGEST_INTERVAL_NS);
+            interval_ns = (2 * interval_ns).min(MAX_INTERVAL_NS);
             at_ns += interval_ns;
         }
         at_ns
@@ -94,9 +96,8 @@ impl Timeouts {
 
     pub fn next_action(&self, is_connecting: bool) -> Option<(i64, Action)> {
         if let Some(since_ns) = self.unanswered_since_ns {
-            let of_syn_ns = || {
-                (0..=self.syn_retries).map(|n| (SYN_INTERVAL_NS << n.min(7)).min(LONGEST_INTERVAL_NS)).sum()
-            };
+            let of_syn_ns =
+                || (0..=self.syn_retries).map(|n| (SYN_INTERVAL_NS << n.min(7)).min(MAX_INTERVAL_NS)).sum();
             let limit_ns = match (self.user_ns, is_connecting) {
                 (Some(user_ns), true) => user_ns.min(of_syn_ns()),
                 (Some(user_ns), false) => user_ns,

@@ -1,10 +1,11 @@
-//! [`FixedPoints`]: the points of a lone command.
+//! [`FixedPoints`]: the breakpoints of a standalone command, all set in advance.
 //!
-//! A test passes most of its code only a few times, so the breakpoints must be there before it does. The seed chooses a share of the
-//! instructions that may race, and gives each a scale of delay. Each thread that comes there waits for a random part of that. See TSVD (Li
-//! et al., SOSP 2019).
+//! A test executes most of its code only a few times, so the breakpoints must be there before it does. The
+//! seed chooses a fraction of the instructions that may race, and gives each a maximum delay. A thread that
+//! hits one stalls for a random time up to that maximum. See TSVD (Li et al., SOSP 2019).
 //!
-//! A choice follows from the name of a function and a position in it, so a change to one function moves no point in another.
+//! Each choice is derived from a function's name and a position in it, so editing one function moves no
+//! breakpoint in another.
 
 use std::collections::BTreeMap;
 
@@ -13,32 +14,40 @@ use rand::Rng;
 
 use super::functions::Function;
 use super::patches::Patches;
-use super::{Passage, instructions};
+use super::{HitAction, instructions};
 use crate::tracer::clock::{MICROSECOND, MILLISECOND};
 use crate::tracer::memory::Address;
-use crate::tracer::random::Lots;
+use crate::tracer::random::CheapRng;
 use crate::tracer::sys::Tid;
 
-/// A seed arms one instruction in so many. Many points shuffle a small test. Few leave time for the later tests of a suite.
+/// Each candidate instruction gets a breakpoint with probability 1/n, where the seed picks n from this list.
+/// Dense breakpoints reorder a small test thoroughly. Sparse ones leave some of the stall budget for the
+/// later tests of a suite.
 const ARMED_ONE_IN: [u32; 4] = [1, 4, 16, 64];
 
-/// A stall before such a store shows best in the seeds where few others drive the threads apart.
+/// Atomic stores and stores to globals get a breakpoint with at least probability 1/n. Stalls there work best
+/// when there are few others. This took a lost update in optimized Rust from 0 of 40 seeds to 6 of 140.
 const SHARED_STORE_ONE_IN: u32 = 2;
 
-/// A tiny program has a place in every 20 bytes or so. A seed arms at least about five of them.
+/// Caps the n of [`ARMED_ONE_IN`] at about the code size divided by this. There is a candidate every 20 bytes
+/// or so, so even a tiny program gets about five breakpoints.
 const MIN_BYTES_PER_SHARE: u64 = 200;
 
-/// A point's scale is this, doubled up to so many times: from the time of a few calls to 20 ms, which outlasts a short sleep.
+/// The lower bound of a breakpoint's maximum delay: the time of a few system calls.
 const MIN_SCALE_NS: i64 = 20 * MICROSECOND;
+/// The maximum delay is doubled up to this many times, to 20 ms, which outlasts a short sleep.
 const MAX_DOUBLINGS: u32 = 10;
 
-/// Of a larger program, a seed takes about this much. It bounds the time for decoding and patching.
+/// In a larger program, only a random sample of functions of about this total size gets breakpoints. It
+/// bounds the time for decoding and patching.
 const MAX_CODE_BYTES: u64 = 128 << 10;
 
-/// A point is removed after so many hits, so that a hot loop runs at full speed. A stall takes two.
+/// The number of hits after which a breakpoint is removed, so that a hot loop runs at full speed. Each stall
+/// takes two hits: one before it and one after.
 const MAX_HITS: u32 = 200;
 
-/// The virtual time during which any thread of a process or its forks stalls. It is less than the second that tests often wait for a result.
+/// The stall budget of a process and its forks, counting overlapping stalls once. It stays below the
+/// one-second timeout that tests often use.
 const MAX_STALLED_NS: i64 = 400 * MILLISECOND;
 
 struct Point {
@@ -49,7 +58,7 @@ struct Point {
 #[derive(Default)]
 pub struct FixedPoints {
     points: BTreeMap<Address, Point>,
-    /// The point at which a thread has stalled, until it has gone past that.
+    /// The breakpoint at which each thread has stalled, and which it has yet to step over.
     waiting: BTreeMap<Tid, Address>,
     stalled_ns: i64,
     /// The true time at which the last stall ends.
@@ -59,12 +68,12 @@ pub struct FixedPoints {
 impl FixedPoints {
     pub fn arm(tid: Tid, functions: &[Function], patches: &mut Patches, seed: Seed) -> FixedPoints {
         let mut armed = FixedPoints::default();
-        let one_in = ARMED_ONE_IN[Lots(seed).random_range(0..ARMED_ONE_IN.len())];
+        let one_in = ARMED_ONE_IN[CheapRng(seed).random_range(0..ARMED_ONE_IN.len())];
         let code_bytes: u64 = functions.iter().map(|function| function.bytes).sum();
         let one_in =
             one_in.min((code_bytes / MIN_BYTES_PER_SHARE).next_power_of_two().min(u32::MAX.into()) as u32);
         for function in functions {
-            let mut random = Lots(seed.fork_index(function.name_hash));
+            let mut random = CheapRng(seed.fork_index(function.name_hash));
             if random.random::<f64>() * code_bytes as f64 > MAX_CODE_BYTES as f64 {
                 continue;
             }
@@ -81,20 +90,20 @@ impl FixedPoints {
         armed
     }
 
-    pub fn hit(&mut self, tid: Tid, address: Address, now_ns: i64, mut random: Lots) -> Passage {
+    pub fn hit(&mut self, tid: Tid, address: Address, now_ns: i64, mut random: CheapRng) -> HitAction {
         let point = self.points.get_mut(&address).expect("each breakpoint is a point");
         point.hits += 1;
         if point.hits > MAX_HITS || self.stalled_ns > MAX_STALLED_NS {
-            return Passage::Free;
+            return HitAction::Continue;
         }
         if self.waiting.remove(&tid) == Some(address) {
-            return Passage::Step;
+            return HitAction::Step;
         }
         self.waiting.insert(tid, address);
         let stall_ns = random.random_range(0..point.scale_ns);
         let until_ns = self.stalled_until_ns.max(now_ns + stall_ns);
         self.stalled_ns += until_ns - self.stalled_until_ns.max(now_ns);
         self.stalled_until_ns = until_ns;
-        Passage::Stall(stall_ns)
+        HitAction::Stall(stall_ns)
     }
 }

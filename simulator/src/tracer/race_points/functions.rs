@@ -1,4 +1,5 @@
-//! Lists the functions of a process, from the symbols of its files or from the table that each Go program has.
+//! Lists the functions of a process, from the symbols of its files or from the table that each Go program
+//! has.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,8 +15,9 @@ use crate::tracer::memory::{Address, Memory};
 use crate::tracer::sandbox::open_in_root;
 use crate::tracer::sys::{Readable, Tid};
 
-/// Parts of the paths of libraries that get no breakpoints. Most are a runtime's, and those for cryptography may checksum their code.
-const SPARED_LIBRARIES: [&str; 10] = [
+/// Parts of the paths of libraries that get no breakpoints. Most are a runtime's, and those for cryptography
+/// may checksum their code.
+const EXCLUDED_LIBRARIES: [&str; 10] = [
     "/usr/lib",
     "-linux-gnu/",
     "/lib-dynload/",
@@ -28,15 +30,18 @@ const SPARED_LIBRARIES: [&str; 10] = [
     "fips",
 ];
 
-/// A file's code is recognized by so many bytes from its middle. The start is the same in most libraries.
+/// The length of the sample of code that verifies that a file is still mapped. It is short because it is
+/// compared often, and is taken from the middle because most libraries start alike.
 const EXCERPT_BYTES: u64 = 64;
 
-/// How the names in Go's standard library and tools begin. They are most of each program, and seldom where its bug is.
+/// The top-level packages of Go's standard library and tools, which get no breakpoints. They make up most of
+/// a program, and seldom contain its bug.
 const GO_PACKAGES: &str = "archive bufio bytes cmd cmp compress container context crypto database debug embed encoding \
     errors expvar flag fmt go hash html image index internal io iter log maps math mime net os path plugin reflect \
     regexp runtime slices sort strconv strings sync syscall testing text time type unicode unique vendor weak";
 
-/// Parts of the mangled names with which Rust prints backtraces. They are most of a small program, and share nothing.
+/// Parts of the mangled names of Rust's backtrace code, which gets no breakpoints. It makes up most of a
+/// small program, and shares no data between threads.
 const RUST_DIAGNOSTICS: [&str; 5] =
     ["5gimli", "9addr2line", "12backtrace_rs", "14rustc_demangle", "11miniz_oxide"];
 
@@ -52,9 +57,9 @@ pub struct Function {
 pub enum Coverage {
     #[default]
     Whole,
-    /// It is Python, or its executable has no symbols.
+    /// Only its native libraries: the program is Python, or its executable has no symbols.
     OnlyLibraries,
-    /// It generates its code, as Java and Node.js do.
+    /// None: the program uses a JIT compiler, as Java and Node.js do.
     Nothing,
 }
 
@@ -93,7 +98,7 @@ impl Modules {
             let is_executable = executable == Path::new(mapping.path);
             if mapping.path.ends_with("/libjvm.so") || mapping.path.contains("/libnode.so") {
                 code.coverage = Coverage::Nothing;
-            } else if is_executable || !SPARED_LIBRARIES.iter().any(|part| mapping.path.contains(part)) {
+            } else if is_executable || !EXCLUDED_LIBRARIES.iter().any(|part| mapping.path.contains(part)) {
                 let module =
                     self.0.entry(mapping.file.clone()).or_insert_with(|| Module::read(tid, mapping.path));
                 let is_added = module.as_ref().is_some_and(|module| module.add_to(&mut code, tid, &mapping));
@@ -174,7 +179,7 @@ impl Module {
         Some(Module { functions, coverage, offset, bytes, excerpt })
     }
 
-    /// Returns whether it has added any functions.
+    /// Adds the module's functions to `code`, at their mapped addresses. Returns whether there were any.
     fn add_to(&self, code: &mut Code, tid: Tid, mapping: &Mapping<'_>) -> bool {
         code.coverage = code.coverage.max(self.coverage);
         let start = mapping.addresses.start.wrapping_add(self.offset.wrapping_sub(mapping.offset));
@@ -202,9 +207,11 @@ fn of_symbol<'a>(symbol: &impl ObjectSymbol<'a>) -> Option<Function> {
     Some(Function { name_hash: xxh3_64(name.as_bytes()), address: symbol.address(), bytes: symbol.size() })
 }
 
-/// Returns whether a mangled name is defined in `core::fmt` or `core::num`. A user's function may mention them too, as in `impl Display`.
+/// Returns whether a mangled name is defined in `core::fmt` or `core::num`. A user's function may mention
+/// them too, as in `impl Display`.
 fn is_rust_formatting(name: &str) -> bool {
-    // In the v0 mangling, which the standard library has, the defining crate is the first: `Cs`, a hash, `_` and its name.
+    // In the v0 mangling, which the standard library has, the defining crate is the first: `Cs`, a hash, `_`
+    // and its name.
     let v0_path = || Some(name.strip_prefix("_R")?.split_once("Cs")?.1.split_once('_')?.1);
     let path = name.strip_prefix("_ZN").or_else(v0_path);
     path.is_some_and(|path| path.starts_with("4core3fmt") || path.starts_with("4core3num"))
@@ -220,7 +227,8 @@ fn start_of_go<'a>(file: &impl Object<'a>) -> Option<Address> {
     }
 }
 
-/// Reads the table of Go 1.18 and later (`pcHeader` in `runtime/symtab.go`). `go test` strips the symbols, but never this.
+/// Reads the table of Go 1.18 and later (`pcHeader` in `runtime/symtab.go`). `go test` strips the symbols,
+/// but never this.
 fn of_go(table: &[u8], text_start: Option<Address>) -> Option<Vec<Function>> {
     const VERSIONS: [u32; 2] = [0xffff_fff0, 0xffff_fff1];
     let header = |word: usize| u64::from_bytes(table.get(8 * word..)?);
@@ -246,7 +254,8 @@ fn of_go(table: &[u8], text_start: Option<Address>) -> Option<Vec<Function>> {
 
 fn is_of_go_user(name: &[u8]) -> bool {
     let name = String::from_utf8_lossy(name);
-    // The path of a package may begin with a domain, such as `go.etcd.io/`. Names in brackets are those of types.
+    // The path of a package may begin with a domain, such as `go.etcd.io/`. Names in brackets are those of
+    // types.
     let path = name.split(['[', ':']).next().unwrap_or_default();
     let first = path.split_once('/').or(path.split_once('.'));
     first.is_some_and(|(first, _)| !GO_PACKAGES.split(' ').any(|standard| standard == first))

@@ -1,12 +1,14 @@
-//! Finds the instructions of a function before which a change of threads may matter.
+//! Finds the instructions of a function before which a context switch may expose a race.
 
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, OpKind, Register};
 
 use crate::tracer::memory::Address;
 
-/// Returns the calls, the returns, and the accesses to memory other than the thread's own. `code` is a whole function at `start`.
+/// Returns the calls, the returns, and the accesses to memory other than the thread's own. `code` is a whole
+/// function at `start`.
 ///
-/// Returns nothing if the function may contain data, which a breakpoint would corrupt. Assembly that is written by hand sometimes does.
+/// Returns nothing if the function may contain data, which a breakpoint would corrupt. Assembly that is
+/// written by hand sometimes does.
 pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
     let all = Vec::from_iter(Decoder::with_ip(64, code, start, DecoderOptions::NONE));
     let inside = start + 1..start + code.len() as u64;
@@ -25,17 +27,19 @@ pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
     all.iter().filter(|it| may_race(it, has_frame_pointer)).map(Instruction::ip).collect()
 }
 
-/// Returns whether `code` begins with an atomic store, or a store to a global variable. Few instructions are, and most of those are shared.
+/// Returns whether `code` begins with an atomic store, or a store to a global variable. Such instructions are
+/// rare, and most of them write shared data.
 pub fn is_shared_store(code: &[u8]) -> bool {
     let instruction = Decoder::new(64, code, DecoderOptions::NONE).decode();
     let is_global = instruction.op0_kind() == OpKind::Memory && instruction.is_ip_rel_memory_operand();
     instruction.mnemonic() == Mnemonic::Xchg || instruction.mnemonic() == Mnemonic::Mov && is_global
 }
 
-/// So much code is enough for a [`signature`].
+/// The number of bytes to read for a [`signature`]: room for three x86 instructions of the maximum length, 15
+/// bytes.
 pub const SIGNATURE_BYTES: u64 = 48;
 
-/// Returns the first eight bytes of some code, leaving out the distances to other code and to data, which change with each build.
+/// Returns the first eight bytes of `code`, without the relative displacements, which change with each build.
 pub fn signature(code: &[u8]) -> u64 {
     let mut decoder = Decoder::new(64, code, DecoderOptions::NONE);
     let mut kept = Vec::new();
@@ -55,7 +59,7 @@ pub fn signature(code: &[u8]) -> u64 {
     u64::from_le_bytes(std::array::from_fn(|index| kept.get(index).copied().unwrap_or(0)))
 }
 
-/// Returns whether four bytes are how compilers usually begin a function. That saves decoding all of a large program.
+/// Returns whether `start` is a common function prologue. This check avoids decoding all of a large program.
 pub fn is_prologue(start: &[u8]) -> bool {
     const PROLOGUES: [&[u8]; 10] = [
         b"\xf3\x0f\x1e\xfa", // endbr64
@@ -79,7 +83,7 @@ fn may_race(instruction: &Instruction, has_frame_pointer: bool) -> bool {
         || instruction.segment_prefix() == Register::FS;
     let accesses_memory = instruction.op_kinds().any(|kind| kind == OpKind::Memory)
         && !matches!(instruction.mnemonic(), Mnemonic::Lea | Mnemonic::Nop);
-    // Locks, `close`, new threads and exits are all reached by these two.
+    // Calls and returns surround locking, `close`, thread creation and exits.
     matches!(instruction.mnemonic(), Mnemonic::Call | Mnemonic::Ret) || accesses_memory && !is_private
 }
 

@@ -1,7 +1,8 @@
-//! [`RacePoints`]: software breakpoints at which threads stall between their calls.
+//! [`RacePoints`]: software breakpoints (`int3`) that stall threads between system calls, to expose races.
 //!
-//! The places come from the program's files: `functions` lists the functions, and `instructions` finds what may race in each. `fixed`
-//! chooses among them for a lone command, and `sampled` for a server.
+//! The candidate addresses come from the program's files: `functions` lists the functions, and `instructions`
+//! finds what may race in each. `fixed` chooses among them for a standalone command, and `sampled` for a
+//! server.
 
 mod fixed;
 mod functions;
@@ -23,44 +24,46 @@ pub use self::instructions::{SIGNATURE_BYTES, signature};
 use self::patches::Patches;
 use self::sampled::SampledPoints;
 use super::memory::Address;
-use super::random::Lots;
+use super::random::CheapRng;
 use super::sys::Tid;
 
 /// Where the breakpoints of a process come from. Its forks inherit this.
 #[derive(Clone)]
-pub enum Places {
-    /// It has not needed any yet.
+pub enum BreakpointSource {
+    /// Not decided yet, because the process has not needed breakpoints.
     Unknown,
-    /// Its files do not say enough, so it gets [surveys](super::slow_points).
-    Surveyed,
-    Listed(Rc<RefCell<RacePoints>>),
+    /// Its symbols do not cover its code, so addresses are found by [single-stepping](super::slow_points).
+    SingleStepping,
+    /// The addresses come from its symbol tables.
+    Symbols(Rc<RefCell<RacePoints>>),
 }
 
-impl Places {
-    /// Decides for the process of a stopped thread.
-    pub fn find(tid: Tid, code: Code, is_lone_command: bool, seed: Seed) -> Places {
-        let is_listed = match code.coverage {
+impl BreakpointSource {
+    /// Chooses the source for the process of a stopped thread. A standalone command gets its software
+    /// breakpoints at once.
+    pub fn find(tid: Tid, code: Code, is_standalone_command: bool, seed: Seed) -> BreakpointSource {
+        let uses_symbols = match code.coverage {
             Coverage::Whole => true,
-            // A survey cannot step through breakpoints, so a seed has one or the other.
-            Coverage::OnlyLibraries => Lots(seed.fork("libraries")).random(),
+            // Single-stepping cannot pass software breakpoints, so the seed picks one of the two methods.
+            Coverage::OnlyLibraries => CheapRng(seed.fork("libraries")).random(),
             Coverage::Nothing => false,
         };
-        if !is_listed || code.functions.is_empty() {
-            return Places::Surveyed;
+        if !uses_symbols || code.functions.is_empty() {
+            return BreakpointSource::SingleStepping;
         }
         let mut patches = Patches::default();
-        let choice = if is_lone_command {
+        let choice = if is_standalone_command {
             Choice::Fixed(FixedPoints::arm(tid, &code.functions, &mut patches, seed))
         } else {
-            Choice::Sampled(SampledPoints::new(code, Lots(seed.fork_index(tid as u64))))
+            Choice::Sampled(SampledPoints::new(code, CheapRng(seed.fork_index(tid as u64))))
         };
-        Places::Listed(Rc::new(RefCell::new(RacePoints { patches, choice })))
+        BreakpointSource::Symbols(Rc::new(RefCell::new(RacePoints { patches, choice })))
     }
 
     pub fn race_points(&self) -> Option<Rc<RefCell<RacePoints>>> {
         match self {
-            Places::Listed(points) => Some(Rc::clone(points)),
-            Places::Unknown | Places::Surveyed => None,
+            BreakpointSource::Symbols(points) => Some(Rc::clone(points)),
+            BreakpointSource::Unknown | BreakpointSource::SingleStepping => None,
         }
     }
 }
@@ -75,32 +78,39 @@ enum Choice {
     Sampled(SampledPoints),
 }
 
-/// What a thread does at a point.
-pub enum Passage {
-    /// It waits for so many nanoseconds, and then hits the point again.
+/// What a thread does after it hits a software breakpoint.
+pub enum HitAction {
+    /// It stalls for this many nanoseconds, and then hits the breakpoint again.
     Stall(i64),
     /// It executes the original instruction, after which the breakpoint must be set again.
     Step,
-    /// The point is gone. The thread stalls before the instruction with this [`signature`], if its node can afford that.
+    /// The breakpoint has been removed. The thread stalls before the instruction with this [`signature`], if
+    /// its node's stall budget allows.
     MayStall { code: u64 },
-    /// It goes on, since the point is gone.
-    Free,
+    /// The breakpoint has been removed, and the thread continues.
+    Continue,
 }
 
 impl RacePoints {
-    /// Replaces the points that a server has used up.
+    /// Sets new one-shot breakpoints in a server, if they are due.
     pub fn renew(&mut self, tid: Tid, now_ns: i64) {
         if let Choice::Sampled(points) = &mut self.choice {
             points.renew(tid, &mut self.patches, now_ns);
         }
     }
 
-    /// Decides about a thread that has executed a breakpoint at `address`. Returns `None` if that is the program's own.
-    pub fn hit(&mut self, tid: Tid, address: Address, now_ns: i64, random: Lots) -> Result<Option<Passage>> {
+    /// Handles a hit of the breakpoint at `address`. Returns `None` if the `int3` is the program's own.
+    pub fn hit(
+        &mut self,
+        tid: Tid,
+        address: Address,
+        now_ns: i64,
+        random: CheapRng,
+    ) -> Result<Option<HitAction>> {
         if !self.patches.contains(address) {
             return Ok(None);
         }
-        let passage = match &mut self.choice {
+        let action = match &mut self.choice {
             Choice::Fixed(points) => points.hit(tid, address, now_ns, random),
             Choice::Sampled(points) => {
                 let code = if points.hit(address) {
@@ -108,16 +118,17 @@ impl RacePoints {
                 } else {
                     None
                 };
-                code.map_or(Passage::Free, |code| Passage::MayStall { code: signature(&code) })
+                code.map_or(HitAction::Continue, |code| HitAction::MayStall { code: signature(&code) })
             }
         };
-        if !matches!(passage, Passage::Stall(_)) {
+        if !matches!(action, HitAction::Stall(_)) {
             self.patches.clear(tid, address)?;
         }
-        Ok(Some(passage))
+        Ok(Some(action))
     }
 
-    /// Returns whether a breakpoint that is none of the points may be a copy of one, because no file has that code.
+    /// Returns whether an unknown `int3` may be a copy of one of ours, because it lies in anonymous memory or
+    /// a memfd.
     pub fn may_be_copy(tid: Tid, address: Address) -> bool {
         let has_address = |line: &str| {
             let mut bounds = line.split(['-', ' ']).map(|digits| u64::from_str_radix(digits, 16));

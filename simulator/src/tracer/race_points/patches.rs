@@ -10,8 +10,8 @@ use crate::tracer::sys::{self, Tid};
 /// The instruction `int3`.
 pub const BREAKPOINT: u8 = 0xcc;
 
-/// The original byte at each address that has ever had a breakpoint. Only the memory says which are set now, so a process can share this
-/// with its children, whether those have a copy of its memory or the same.
+/// The original byte at each address that has ever had a breakpoint. Only the memory says which are set now,
+/// so a process can share this with its children, whether those have a copy of its memory or the same.
 #[derive(Default)]
 pub struct Patches(BTreeMap<Address, u8>);
 

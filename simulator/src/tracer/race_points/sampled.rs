@@ -1,8 +1,9 @@
-//! [`SampledPoints`]: the points of a server.
+//! [`SampledPoints`]: the breakpoints of a server, sampled while it runs.
 //!
-//! A server passes the same code again and again, and most of its code never. So breakpoints first find the functions that the workload
-//! reaches. In those, random instructions then get a breakpoint for a single hit. One on a rare path stays until that is taken, so rare
-//! paths get their share of the stalls. See DataCollider (Erickson et al., OSDI 2010).
+//! A server executes some of its code repeatedly, and most of it never. So breakpoints at function entries
+//! first find the functions that the workload reaches. Random instructions in those then get one-shot
+//! breakpoints. A breakpoint on a rare path stays until it is hit, so rare paths get their share of the
+//! stalls. See DataCollider (Erickson et al., OSDI 2010).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -15,29 +16,33 @@ use super::instructions;
 use super::patches::Patches;
 use crate::tracer::clock::MILLISECOND;
 use crate::tracer::memory::Address;
-use crate::tracer::random::Lots;
+use crate::tracer::random::CheapRng;
 use crate::tracer::sys::Tid;
 
-/// The time between two rounds, each of which adds one point. A node can afford a stall about this often.
+/// The interval between sampling rounds, each of which adds one breakpoint to a reached function. A node's
+/// stall budget allows a stall about this often.
 const ROUND_NS: i64 = 20 * MILLISECOND;
 
-/// In a round, so many functions get a breakpoint at their start. A large server is then covered within five seconds.
+/// The number of function entries that get a breakpoint in each round. It covers a large server, of 25,000
+/// functions, in five seconds.
 const STARTS_PER_ROUND: usize = 100;
 
-/// A thread's main loop began before that, so each of the first rounds also looks inside a large function.
+/// The number of initial rounds (at least six seconds) that also set a breakpoint inside a large unreached
+/// function. This finds main loops, which were entered before their entry had a breakpoint.
 const SEARCHING_ROUNDS: u32 = 300;
 
-/// How often a round draws again if its instruction has a breakpoint already. That is one which the workload does not reach.
+/// The maximum number of random draws for one breakpoint, which bounds the work of a round. A draw fails if
+/// its instruction still has a breakpoint that the workload has not reached.
 const MAX_DRAWS: usize = 8;
 
-/// Functions are named by their positions in [`Code::functions`].
+/// The sampling state of a process. Functions are identified by their indices in [`Code::functions`].
 pub struct SampledPoints {
     code: Code,
-    random: Lots,
+    random: CheapRng,
     /// The functions whose start has not had a breakpoint.
     unsearched: Vec<usize>,
     reached: BTreeSet<usize>,
-    /// The same, each with the sum of the sizes so far, by which to draw one in proportion to its size.
+    /// The reached functions as (cumulative size, index), for sampling weighted by size.
     ends: Vec<(u64, usize)>,
     places: BTreeMap<usize, Rc<[Address]>>,
     rounds: u32,
@@ -45,7 +50,7 @@ pub struct SampledPoints {
 }
 
 impl SampledPoints {
-    pub fn new(code: Code, mut random: Lots) -> SampledPoints {
+    pub fn new(code: Code, mut random: CheapRng) -> SampledPoints {
         let mut unsearched = Vec::from_iter(0..code.functions.len());
         unsearched.shuffle(&mut random);
         SampledPoints {
@@ -69,7 +74,7 @@ impl SampledPoints {
         self.rounds += 1;
         for function in self.unsearched.split_off(self.unsearched.len().saturating_sub(STARTS_PER_ROUND)) {
             let address = self.code.functions[function].address;
-            // Anything else may be a table, which a breakpoint would corrupt.
+            // A symbol that does not look like code may be a data table, which a breakpoint would corrupt.
             let is_code = patches.read(tid, address, 4).is_ok_and(|start| instructions::is_prologue(&start))
                 || !self.places_in(function, tid, patches).is_empty();
             if is_code {
@@ -110,7 +115,8 @@ impl SampledPoints {
         Rc::clone(self.places.entry(function).or_insert_with(decode))
     }
 
-    /// Notes a hit. Returns whether it is a reason to stall, which the first one in a function is not.
+    /// Records a hit, and returns whether the thread may stall. The first hit in a function only marks it as
+    /// reached.
     pub fn hit(&mut self, address: Address) -> bool {
         let function = self.code.functions.partition_point(|it| it.address <= address) - 1;
         let is_new = self.reached.insert(function);

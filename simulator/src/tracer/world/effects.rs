@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::probe::{Effect, MOST_EFFECTS};
+use crate::probe::{Effect, MAX_EFFECTS};
 
 #[derive(Default)]
 pub struct Effects {
@@ -17,7 +17,7 @@ impl Effects {
     }
 
     pub fn push(&mut self, effect: Effect) {
-        if self.kept.len() == MOST_EFFECTS {
+        if self.kept.len() == MAX_EFFECTS {
             self.kept.pop_front();
             self.dropped += 1;
         }
@@ -37,7 +37,7 @@ mod tests {
     #[test]
     fn the_last_effects_are_kept_at_their_positions() {
         let mut effects = Effects::default();
-        for length in 0..MOST_EFFECTS + 2 {
+        for length in 0..MAX_EFFECTS + 2 {
             assert_eq!(effects.next_position(), length);
             let (at, thread, call, result, text, is_binary) = Default::default();
             effects.push(Effect {
@@ -52,7 +52,7 @@ mod tests {
                 is_binary,
             });
         }
-        let lengths = [1, 2, MOST_EFFECTS + 1].map(|position| effects.get_mut(position).map(|it| it.length));
-        assert_eq!(lengths, [None, Some(2), Some(MOST_EFFECTS + 1)]);
+        let lengths = [1, 2, MAX_EFFECTS + 1].map(|position| effects.get_mut(position).map(|it| it.length));
+        assert_eq!(lengths, [None, Some(2), Some(MAX_EFFECTS + 1)]);
     }
 }

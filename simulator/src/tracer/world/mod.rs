@@ -1,7 +1,7 @@
 //! [`World`]: the threads, processes and machines of a run.
 //!
-//! Between two steps of the scheduler, every thread is in a ptrace stop. Whatever the kernel does in the background, such as ending a
-//! killed process, is awaited here before any other thread runs.
+//! Between two steps of the scheduler, every thread is in a ptrace stop. Whatever the kernel does in the
+//! background, such as ending a killed process, is awaited here before any other thread runs.
 
 mod effects;
 mod process;
@@ -19,9 +19,9 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 pub use self::process::{FileId, Process, Stat, TICKS_PER_SECOND, Trust};
-pub use self::thread::{FutexKey, OnStop, Pending, Queued, Role, SinceCall, State, Thread, Wait, Watch};
+pub use self::thread::{CallClass, FutexKey, OnStop, Pending, Queued, SinceCall, State, Thread, Wait, Watch};
 use super::busy_loops::BusyLoops;
-use super::clock::{Clock, Deadline, Scale};
+use super::clock::{Clock, ClockKind, Deadline};
 use super::devices::Devices;
 use super::layout::Layout;
 use super::memory::Memory;
@@ -29,7 +29,7 @@ use super::messages::Messages;
 use super::mirror::Mirror;
 use super::network::Network;
 use super::processor::Processor;
-use super::race_points::Places;
+use super::race_points::BreakpointSource;
 use super::random::Streams;
 use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
@@ -60,7 +60,7 @@ pub enum TimerId {
 pub struct Timer {
     pub machine: Ipv4Addr,
     /// The clock of an absolute expiry.
-    pub scale: Scale,
+    pub clock_kind: ClockKind,
     /// `None` if it is not set.
     pub deadline: Option<Deadline>,
     /// 0 if it expires only once.
@@ -121,7 +121,7 @@ pub struct World {
     pub exit_codes: BTreeMap<Tid, u8>,
     pub messages: Messages,
     /// See [`Request::SlowFromTheStart`](crate::control::Request::SlowFromTheStart).
-    pub is_slow_from_the_start: bool,
+    pub is_standalone_command: bool,
     /// See [`Request::WatchForDeadlock`](crate::control::Request::WatchForDeadlock).
     pub watches_for_deadlock_since_ns: Option<i64>,
     /// The stack of each thread in the deadlock, if one was found.
@@ -129,9 +129,9 @@ pub struct World {
     pub first: Tid,
     /// The machine and the [`identity`] of the first program.
     pub controller: (Ipv4Addr, FileId),
-    /// The probes that are still to come.
+    /// The probes. A branch is removed once it has been taken.
     pub probes: Probes,
-    /// The true time from which they count, once a program has set it.
+    /// The true time from which probes measure time, once a program has set it.
     pub origin_ns: Option<i64>,
     pub prelude_ns: Option<i64>,
     /// See [`Request::Note`](crate::control::Request::Note).
@@ -190,7 +190,7 @@ impl World {
             trace,
             exit_codes: BTreeMap::new(),
             messages: Messages::default(),
-            is_slow_from_the_start: false,
+            is_standalone_command: false,
             watches_for_deadlock_since_ns: None,
             deadlock: Vec::new(),
             first,
@@ -216,12 +216,12 @@ impl World {
             program,
             layout: Layout::default(),
             trap_action: None,
-            places: Places::Unknown,
+            breakpoint_source: BreakpointSource::Unknown,
             synced: BTreeSet::new(),
-            account: 0,
+            cost_index: 0,
             has_had_threads: false,
-            is_asked_to_end: false,
-            exact_naps: None,
+            has_received_sigterm: false,
+            exact_sysmon_sleeps: None,
             is_fork: false,
             had_io_signal: None,
             signal_files: BTreeMap::new(),
@@ -244,12 +244,12 @@ impl World {
         machine
     }
 
-    /// Returns the time on the scale of the probes, or `None` before its origin.
+    /// Returns the time since the probes' origin, or `None` if that has not been set.
     pub fn since_origin(&self) -> Option<Duration> {
         Some(Duration::from_nanos((self.now_ns - self.origin_ns?).cast_unsigned()))
     }
 
-    /// Returns the present time on the clock of the effects.
+    /// Returns the timestamp for an effect that happens now.
     pub fn time_of_effect(&self) -> Option<Duration> {
         match self.probes.watch.as_ref()? {
             probe::Watch::Period(_) => self.since_origin(),
@@ -277,7 +277,7 @@ impl World {
     /// Stops tracing, and leaves every thread stopped by SIGSTOP. No pending call is carried out.
     pub fn release_all(&mut self) -> rustix::io::Result<()> {
         for tid in self.live_threads().into_values() {
-            if let Some(points) = self.process_of(tid).places.race_points() {
+            if let Some(points) = self.process_of(tid).breakpoint_source.race_points() {
                 points.borrow().patches.clear_all(tid)?;
             }
         }
@@ -307,7 +307,8 @@ impl World {
         self.machines.get_mut(&self.threads[&tid].machine).expect("machines are never removed")
     }
 
-    /// Returns whether a thread is on another machine than the first process, and is not just visiting it.
+    /// Returns whether a thread belongs to a node. A thread of the controller does not, even while it has
+    /// joined a node's machine.
     pub fn is_on_node(&self, tid: Tid) -> bool {
         let thread = &self.threads[&tid];
         thread.machine != self.controller.0 && self.processes[&thread.process].trust != Trust::Controller
@@ -317,7 +318,8 @@ impl World {
         self.threads.iter().filter(|(_, thread)| thread.process == process).map(|(&tid, _)| tid).collect()
     }
 
-    /// Adds the file behind a link in `/proc` to the programs, unless its path means another file outside its container.
+    /// Adds the file behind a link in `/proc` to the programs, unless its path means another file outside its
+    /// container.
     pub fn note_program(&mut self, link: &Path) {
         if let Ok(path) = std::fs::read_link(link)
             && !path.starts_with("/proc")
@@ -328,25 +330,26 @@ impl World {
         }
     }
 
-    /// Books the further costs of a process to the program that it has just executed.
-    pub fn open_account(&mut self, tid: Tid, program: &Path) {
+    /// Charges the future costs of a process to the program that it has just executed.
+    pub fn charge_to_program(&mut self, tid: Tid, program: &Path) {
         let side = if self.is_on_node(tid) { " on nodes" } else { "" };
         let name = format!("{}{side}", program.file_name().unwrap_or_default().display());
-        let account = self.costs.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
+        let cost_index = self.costs.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
             self.busy_loops.add_program(&name, self.costs.len());
             self.costs.push((name, Cost::default()));
             self.costs.len() - 1
         });
-        self.process_of(tid).account = account;
-        self.costs[account].1.starts += 1;
+        self.process_of(tid).cost_index = cost_index;
+        self.costs[cost_index].1.starts += 1;
     }
 
-    /// Wakes Go's monitor thread, because another thread of its process is stuck. It takes two looks to hand on that thread's work.
-    pub fn end_naps(&mut self, stuck: Tid) {
-        let Some(exact_naps) = &mut self.process_of(stuck).exact_naps else { return };
-        *exact_naps = 2;
+    /// Wakes Go's sysmon thread, because another thread of its process has blocked. Its next two sleeps are
+    /// not extended, since it must see the blocked thread twice before it hands off that thread's work.
+    pub fn wake_sysmon(&mut self, stuck: Tid) {
+        let Some(exact_sysmon_sleeps) = &mut self.process_of(stuck).exact_sysmon_sleeps else { return };
+        *exact_sysmon_sleeps = 2;
         for tid in self.threads_of(self.threads[&stuck].process) {
-            if matches!(self.threads[&tid].state, State::Blocked(Wait { is_nap: true, .. })) {
+            if matches!(self.threads[&tid].state, State::Blocked(Wait { is_sysmon_sleep: true, .. })) {
                 self.wake(tid);
             }
         }
@@ -359,7 +362,7 @@ impl World {
         format!("{} (thread {tid} on {})", program.trim(), thread.machine)
     }
 
-    /// Takes on the thread or process that `parent` has just created.
+    /// Registers the thread or process that `parent` has just created.
     pub fn adopt(&mut self, parent: Tid, child: Tid) -> Result<(), Error> {
         let Thread { mut process, machine, ref mut random, .. } = *self.thread(parent);
         let lineage = random.next_child();
@@ -372,10 +375,10 @@ impl World {
                 is_stopped: false,
                 cpu_ns: 0,
                 has_had_threads: false,
-                is_asked_to_end: false,
+                has_received_sigterm: false,
                 is_fork: true,
                 had_io_signal: None,
-                places: inherited.places.clone(),
+                breakpoint_source: inherited.breakpoint_source.clone(),
                 synced: BTreeSet::new(),
                 signal_files: inherited.signal_files.clone(),
                 ..*inherited
@@ -403,7 +406,7 @@ impl World {
             rank: random.schedule.random(),
             random,
             breakpoints: Breakpoints::default(),
-            survey: None,
+            single_step_limit: None,
             since_call: SinceCall::default(),
             watch: Watch::default(),
             effect: None,
@@ -456,7 +459,8 @@ impl World {
         }
         self.newly_signalled.insert(process);
         if thread.is_none() {
-            // Whichever thread runs first takes the signal. Linux prefers the first thread, and Python relies on that.
+            // Whichever thread runs first takes the signal. Linux prefers the first thread, and Python relies
+            // on that.
             self.urgent.push_back(process);
         }
     }
@@ -489,7 +493,8 @@ impl World {
         }
     }
 
-    /// Like [`World::next_event`], but returns `None` at a [tick](sys::start_ticks). `asleep_since` is kept from one call to the next.
+    /// Like [`World::next_event`], but returns `None` at a [tick](sys::start_ticks). `asleep_since` is kept
+    /// from one call to the next.
     pub fn next_event_or_tick(
         &mut self,
         tid: Tid,
@@ -499,7 +504,8 @@ impl World {
             if let Some(&code) = self.ended.get(&tid) {
                 return Ok(Some(Event::Ended(code)));
             }
-            // Waiting for one thread is much faster. But the end of a first thread is reported only once the others have been reaped.
+            // Waiting for one thread is much faster. But the end of a first thread is reported only once the
+            // others have been reaped.
             let is_first_of_many = self.processes.get(&tid).is_some_and(|process| process.has_had_threads);
             let only = (!is_first_of_many && !self.has_waited_in_vain).then_some(tid);
             let waited = sys::wait(only, true);
@@ -520,8 +526,8 @@ impl World {
         }
     }
 
-    /// Moves a thread from the entry or the exit of a call to its entry, where it had these registers. Pending signals are discarded on the
-    /// way, so they must be ones that it ignores.
+    /// Moves a thread from the entry or the exit of a call to its entry, where it had these registers.
+    /// Pending signals are discarded on the way, so they must be ones that it ignores.
     pub fn enter_again(&mut self, tid: Tid, entry: Registers) -> Result<(), Error> {
         const RESTARTING: &str = "restarting a system call";
         sys::set_registers(tid, before_call(entry)).doing(RESTARTING)?;
@@ -564,10 +570,11 @@ impl World {
         self.ready.retain(|&other| other != tid);
     }
 
-    /// Waits until a process that is ending has gone, and so have those that die with it. Then tells the others.
+    /// Reaps an exiting process and any that die with it, and then wakes the threads that this affects.
     ///
-    /// Processes that die together end in any order, so what the others have noticed is definite only after the last end.
-    pub fn bury(&mut self, process: Tid) -> Result<(), Error> {
+    /// Processes that die together exit in any order, so the state of the survivors is deterministic only
+    /// after the last exit.
+    pub fn reap_process(&mut self, process: Tid) -> Result<(), Error> {
         if self.page.take_power_cut() {
             self.network.forget_connections(self.threads[&process].machine);
         }
@@ -582,7 +589,7 @@ impl World {
             self.processes.remove(&process);
             self.exit_codes.insert(process, code);
             dead.insert(process);
-            // A device has killed it, or its death signal (prctl(2)).
+            // Look for another dying process, killed by a device or by its parent-death signal (prctl(2)).
             let is_killed = |&(_, live): &(Tid, Tid)| sys::event_message(live) == Err(Errno::SRCH);
             dying = self.live_threads().into_iter().find(is_killed).map(|(process, _)| process);
         }
@@ -605,9 +612,11 @@ impl World {
         Ok(())
     }
 
-    /// Wakes the threads whose futex no longer has the value on which they waited, if `process` could have changed it.
+    /// Wakes the threads whose futex no longer has the value on which they waited, if `process` could have
+    /// changed it.
     ///
-    /// When a thread ends or executes a program, the kernel clears its ID and marks its robust mutexes, and wakes only its own queues.
+    /// When a thread ends or executes a program, the kernel clears its ID and marks its robust mutexes, and
+    /// wakes only its own queues.
     pub fn wake_changed_futexes(&mut self, process: Tid) {
         let has_changed = |(&tid, thread): (&Tid, &Thread)| {
             let Queued::Waiting { key, address, value, .. } = thread.call.as_ref()?.futex else {

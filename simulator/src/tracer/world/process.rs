@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use crate::tracer::layout::Layout;
-use crate::tracer::race_points::Places;
+use crate::tracer::race_points::BreakpointSource;
 use crate::tracer::sys::Tid;
 
 /// The unit of times in `/proc`.
@@ -17,7 +17,7 @@ pub type FileId = (u64, u64);
 /// How far a process is trusted. A child starts with its parent's trust, and nothing raises it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trust {
-    /// It has asked for a mount namespace, so even the first program may load a stranger's libraries.
+    /// It has created a mount namespace, in which even the first program could load untrusted libraries.
     Container,
     /// It has executed another program than the first, or on another machine.
     Program,
@@ -28,7 +28,8 @@ pub enum Trust {
 pub struct Process {
     pub trust: Trust,
     pub pidfd: OwnedFd,
-    /// Whether it has received SIGSTOP. The supervisor then does not run it; the kernel never sees the signal.
+    /// Whether it has received SIGSTOP. The supervisor then does not run it; the kernel never sees the
+    /// signal.
     pub is_stopped: bool,
     /// The virtual time for which its threads have run.
     pub cpu_ns: i64,
@@ -37,23 +38,26 @@ pub struct Process {
     pub layout: Layout,
     /// The kernel's `struct sigaction` for SIGTRAP, unless that is the default.
     pub trap_action: Option<[u8; 32]>,
-    pub places: Places,
+    pub breakpoint_source: BreakpointSource,
     /// The files that it has synced.
     pub synced: BTreeSet<FileId>,
     /// Its position in [`super::World::costs`].
-    pub account: usize,
+    pub cost_index: usize,
     pub has_had_threads: bool,
     /// Whether it has been sent SIGTERM.
-    pub is_asked_to_end: bool,
-    /// For a program in Go: how many of the next [naps](super::Wait::is_nap) are not stretched.
-    pub exact_naps: Option<u32>,
+    pub has_received_sigterm: bool,
+    /// For a Go program, the number of upcoming [sysmon sleeps](super::Wait::is_sysmon_sleep) that are not
+    /// extended. `None` for other programs.
+    pub exact_sysmon_sleeps: Option<u32>,
     /// Whether it runs the program of its parent, and so may share memory with that.
     pub is_fork: bool,
-    /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was pending when the supervisor last looked.
+    /// If the kernel sends it signals about its descriptors (`F_SETOWN`): whether a signal was pending when
+    /// the supervisor last looked.
     pub had_io_signal: Option<bool>,
     /// The mask of each signalfd, by descriptor.
     pub signal_files: BTreeMap<i32, u64>,
-    /// Its virtual session. All are really in one, or the kernel would share out the CPU among them at every switch of threads.
+    /// Its virtual session ID. All processes share one real session, because the kernel's autogroup
+    /// scheduling would otherwise slow down context switches on a loaded host.
     pub session: Tid,
 }
 

@@ -19,28 +19,28 @@ pub struct Thread {
     pub call: Option<Pending>,
     /// Whether a signal may be pending for it. Finding out is slow, so that happens only if this is set.
     pub may_have_signal: bool,
-    /// How many times in a row it has polled in vain or yielded.
+    /// The number of its consecutive empty polls and yields.
     pub idle_calls: u32,
-    /// The weight of the stops that have taken no time since it last waited in a call.
+    /// The weighted count of the stops that took no virtual time since it last blocked in a call.
     pub free_stops: u32,
     /// The record of the call that the kernel is about to carry out, which still lacks the result.
     pub passed: Option<trace::Record>,
     pub random: Streams,
-    /// Of the threads that are ready, the one with the least rank runs. It draws a new rank for each turn.
+    /// Its random priority, redrawn for each turn. The ready thread with the lowest value runs.
     pub rank: u32,
-    /// Those that are set.
+    /// The hardware breakpoints that are currently set.
     pub breakpoints: Breakpoints,
-    /// The patience of the [survey](crate::tracer::slow_points) that begins when it is resumed.
-    pub survey: Option<u32>,
+    /// The [single-step limit](crate::tracer::slow_points), if it is to be single-stepped when it resumes.
+    pub single_step_limit: Option<u32>,
     pub since_call: SinceCall,
     pub watch: Watch,
-    /// Its watched call that no longer waits: the position in [`super::World::effects`], and the result once that is known. A device may still hold
-    /// the thread before it sees the result.
+    /// The recorded call that it is completing: the index in [`super::World::effects`], and the result once
+    /// that is known. A device may still delay the return.
     pub effect: Option<(usize, Option<i64>)>,
 }
 
 impl Thread {
-    /// Lets its call fail when the process goes on, if that is one which SIGSTOP interrupts.
+    /// Marks its blocked call to fail with `EINTR` after SIGCONT, if it is a call that SIGSTOP interrupts.
     pub fn note_stop(&mut self) {
         if let (State::Blocked(_), Some(call)) = (&self.state, &mut self.call)
             && call.on_stop == OnStop::Fails
@@ -56,26 +56,28 @@ pub enum OnStop {
     GoesOn,
     /// It fails with `EINTR`, even without a handler.
     Fails,
-    /// That has happened, and the thread has not been told yet.
+    /// The process was stopped, and the call has yet to return `EINTR`.
     HasFailed,
 }
 
 /// What a thread has done since its last call.
 #[derive(Default)]
 pub struct SinceCall {
-    /// The number of times that it has hit a breakpoint and gone on: at a slow point, and in a spin loop.
+    /// The number of hardware breakpoint hits at slow points.
     pub hits: u32,
+    /// The number of breakpoint hits in spin loops that did not lead to a stall.
     pub spin_hits: u32,
     /// The number of times that it was found spinning.
     pub spins: u32,
     /// The number of times that it has passed the breakpoint of a [busy loop](crate::tracer::busy_loops).
-    pub rounds: u32,
+    pub iterations: u32,
     /// The last race point at which it has stalled.
     pub stalled_at: Option<u64>,
-    /// Its states at the breakpoints in spin loops.
+    /// The hashes of its state at the breakpoints in spin loops. A repeated hash means that it spins.
     pub states: Vec<u64>,
-    /// The patience of a survey that has stopped at a call. It goes on if that is no [`Role::Step`].
-    pub survey: Option<u32>,
+    /// The single-step limit, if a system call interrupted the stepping. Stepping resumes unless the call is
+    /// [`CallClass::Visible`].
+    pub single_step_limit: Option<u32>,
 }
 
 /// What the [watchdog](crate::tracer::watchdog) knows about a thread.
@@ -83,8 +85,9 @@ pub struct SinceCall {
 pub struct Watch {
     /// The true time and the thread's CPU time at the tick from which the watchdog measures.
     pub start: Option<(i64, Duration)>,
-    /// Whether it has exceeded the limit, so that its computing takes virtual time.
-    pub is_metered: bool,
+    /// Whether it has exceeded the spin limit, and so is preempted by a real timer and charged virtual time
+    /// for computing.
+    pub is_time_sliced: bool,
     /// The number of times that the watchdog has found it spinning.
     pub spins: usize,
     /// Whether it has spun in a loop that cannot have a breakpoint.
@@ -104,21 +107,24 @@ pub enum State {
     Exited,
 }
 
-/// What a call means for the schedule.
+/// How a system call affects the schedule.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// It takes time, and another thread may run first.
-    Step,
-    /// It writes a line of a log, whose first words have this hash. It takes no time and draws nothing, but may be a slow point.
+pub enum CallClass {
+    /// A scheduling point: other threads can observe the call. It takes virtual time, and another thread may
+    /// run first.
+    Visible,
+    /// A write of a log line whose first words have this hash. It takes no time and consumes no random
+    /// numbers, but may be a slow point.
     LogLine(u64),
-    /// No node can notice it, such as a lookup in a search path. It takes no time, draws nothing and is not traced.
-    Aside,
+    /// A call that no node can observe, such as a lookup in a search path. It takes no time, consumes no
+    /// random numbers and is left out of the trace.
+    Invisible,
 }
 
 /// A call that has not been carried out yet. Its emulation is tried again whenever the thread is woken.
 pub struct Pending {
     pub registers: Registers,
-    pub role: Role,
+    pub class: CallClass,
     pub is_first_attempt: bool,
     /// Whether a trap has paused it before it could send, so that its effect is still to be recorded.
     pub is_held_back: bool,
@@ -137,10 +143,10 @@ pub struct Pending {
 }
 
 impl Pending {
-    pub fn new(registers: Registers, role: Role) -> Pending {
+    pub fn new(registers: Registers, class: CallClass) -> Pending {
         Pending {
             registers,
-            role,
+            class,
             is_first_attempt: true,
             is_held_back: false,
             deadline: None,
@@ -183,6 +189,6 @@ pub struct Wait {
     pub descriptors: Vec<(OwnedFd, PollFlags)>,
     /// Whether the end of any process wakes it.
     pub for_child: bool,
-    /// Whether it is a stretched sleep of Go's monitor thread, which [`super::World::end_naps`] ends.
-    pub is_nap: bool,
+    /// Whether it is an extended sleep of Go's sysmon thread, which [`super::World::wake_sysmon`] cuts short.
+    pub is_sysmon_sleep: bool,
 }

@@ -307,9 +307,9 @@ fn with_fsync_failure_retry_a_second_sync_acknowledges_dropped_data() {
 
 /// A step of the property test: batches in the group, entries per batch, bytes per entry, and entries that the first
 /// batch truncates.
-type Step = (usize, usize, usize, u64);
+type GroupShape = (usize, usize, usize, u64);
 
-fn group(step: Step, state: &Recovered, sequence: &mut u64) -> Vec<PersistBatch> {
+fn group(step: GroupShape, state: &Recovered, sequence: &mut u64) -> Vec<PersistBatch> {
     let (batches, entries, size_bytes, back) = step;
     let mut last = state.entries.len() as u64;
     let truncate_from = (back > 0 && last > 0).then(|| LogIndex(last.saturating_sub(back) + 1));

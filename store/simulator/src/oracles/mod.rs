@@ -15,7 +15,7 @@
 //! | membership changes are safe | `members` | `membership-two-at-once` |
 //!
 //! Oracles see the nodes' internal state, which a real run cannot. A violation makes the run invalid immediately, even if no
-//! client has noticed. `--checks black-box` turns the oracles off. Each oracle costs O(1) map operations per entry, message or step.
+//! client has noticed. `checks = "black-box"` in a campaign turns the oracles off. Each oracle costs O(1) map operations per entry, message or step.
 
 mod acknowledgements;
 mod commits;

@@ -22,7 +22,7 @@ use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
 pub use runner::{Interval, Reported};
-use step::Step;
+use step::ScriptLine;
 
 use crate::config::{Config, SimulationOptions};
 use crate::run::Simulated;
@@ -141,16 +141,18 @@ impl Scenario {
 
     /// Returns the number of clients that the script uses.
     pub fn clients(&self) -> usize {
-        let client_of = |(_, step): (String, Step)| match step {
-            Step::Client { client, .. } | Step::WaitFor(client) | Step::LoseReply(client) => Some(client + 1),
+        let client_of = |(_, step): (String, ScriptLine)| match step {
+            ScriptLine::Client { client, .. }
+            | ScriptLine::WaitFor(client)
+            | ScriptLine::LoseReply(client) => Some(client + 1),
             _ => None,
         };
         self.steps().into_iter().flatten().filter_map(client_of).max().unwrap_or(1)
     }
 
     /// Parses the script, returning each step with its source line.
-    fn steps(&self) -> Result<Vec<(String, Step)>> {
-        let parsed = |(position, line): (usize, &str)| match Step::parse(line, self.nodes()) {
+    fn steps(&self) -> Result<Vec<(String, ScriptLine)>> {
+        let parsed = |(position, line): (usize, &str)| match ScriptLine::parse(line, self.nodes()) {
             Ok(step) => Ok((line.to_owned(), step)),
             Err(problem) => Err(self.step_error(position, problem)),
         };

@@ -13,7 +13,7 @@ use labrys_workloads::Op;
 use labrys_workloads::generator::{Invocation, Thread};
 use serde::Serialize;
 
-use super::{ScenarioRun, Step};
+use super::{ScenarioRun, ScriptLine};
 use crate::failure;
 use crate::run::{Ended, check_world, node_options};
 use crate::world::{Event, ProcessFault, World, position};
@@ -95,73 +95,73 @@ impl ScriptRunner {
     }
 
     /// Executes a step and records its result.
-    pub fn perform(&mut self, line: String, step: Step) -> Result<(), String> {
+    pub fn perform(&mut self, line: String, step: ScriptLine) -> Result<(), String> {
         // Advance time slightly: if one operation started at the instant another ended, the checker would treat them as concurrent.
         self.advance(STEP_GAP_NS);
         let at_ns = self.world.now_ns;
-        self.is_settled = step == Step::Settle || (self.is_settled && !changes_faults(&step));
+        self.is_settled = step == ScriptLine::Settle || (self.is_settled && !changes_faults(&step));
         let happened = self.execute(step)?;
         self.steps.push(Reported { at_ns, step: line, happened });
         Ok(())
     }
 
-    fn execute(&mut self, step: Step) -> Result<String, String> {
+    fn execute(&mut self, step: ScriptLine) -> Result<String, String> {
         match step {
-            Step::StartAll => {
+            ScriptLine::StartAll => {
                 (0..self.world.nodes.len()).for_each(|node| self.world.start(node));
                 self.advance(10 * MILLISECOND);
             }
-            Step::Elect(node) => return Ok(self.elect(node)),
-            Step::Timeout(node) => self.time_out(node),
-            Step::Client { client, node, op } => self.begin_operation(client, node, op)?,
-            Step::WaitFor(client) => return self.wait_for(client),
-            Step::Cut(from, to) => self.cut(BTreeSet::from([(from, to)])),
-            Step::CutOff(node) => {
+            ScriptLine::Elect(node) => return Ok(self.elect(node)),
+            ScriptLine::Timeout(node) => self.time_out(node),
+            ScriptLine::Client { client, node, op } => self.begin_operation(client, node, op)?,
+            ScriptLine::WaitFor(client) => return self.wait_for(client),
+            ScriptLine::Cut(from, to) => self.cut(BTreeSet::from([(from, to)])),
+            ScriptLine::CutOff(node) => {
                 let others = (0..self.world.nodes.len()).filter(|other| *other != node);
                 self.cut(others.flat_map(|other| [(node, other), (other, node)]).collect());
                 self.begin_interval(node, "cut off");
             }
-            Step::Split(one, other) => {
+            ScriptLine::Split(one, other) => {
                 let pairs = one.iter().flat_map(|a| other.iter().flat_map(|b| [(*a, *b), (*b, *a)]));
                 self.cut(pairs.collect());
                 one.iter().for_each(|node| self.begin_interval(*node, "partitioned"));
             }
-            Step::Heal => self.heal(),
-            Step::Hold(from, to) => {
+            ScriptLine::Heal => self.heal(),
+            ScriptLine::Hold(from, to) => {
                 self.world.held_links.entry((from, to)).or_default();
             }
-            Step::Deliver(from, to) => self.world.release_link(from, to),
-            Step::Pause(node) => {
+            ScriptLine::Deliver(from, to) => self.world.release_link(from, to),
+            ScriptLine::Pause(node) => {
                 self.begin_interval(node, "paused");
                 self.world.nodes[node].paused_by.insert(SCRIPT);
             }
-            Step::PauseMidway(node) => {
+            ScriptLine::PauseMidway(node) => {
                 self.begin_interval(node, "paused");
                 self.world.pending_faults.entry(node).or_default().push((SCRIPT, ProcessFault::Pause));
             }
-            Step::Resume(node) => self.resume(node),
-            Step::Kill(node) => self.end_process(node, false, "down"),
-            Step::PowerCut(node) => self.end_process(node, true, "without power"),
-            Step::Restart(node) => self.restart(node),
-            Step::SlowDisk(node, ms) => {
+            ScriptLine::Resume(node) => self.resume(node),
+            ScriptLine::Kill(node) => self.end_process(node, false, "down"),
+            ScriptLine::PowerCut(node) => self.end_process(node, true, "without power"),
+            ScriptLine::Restart(node) => self.restart(node),
+            ScriptLine::SlowDisk(node, ms) => {
                 self.begin_interval(node, "slow disk");
                 self.world.nodes[node].slow_sync_ns = ms * MILLISECOND;
             }
-            Step::LoseReply(client) => {
+            ScriptLine::LoseReply(client) => {
                 self.world.lost_replies.insert(client);
             }
-            Step::Clock(node, ms) => {
+            ScriptLine::Clock(node, ms) => {
                 let now_ns = self.world.now_ns;
                 self.world.nodes[node].clock.jump(now_ns, ms * MILLISECOND);
                 self.world.wake(node);
                 self.world.trace.record_mark(now_ns, node, &format!("clock +{ms} ms"));
             }
-            Step::Drift(node, percent) => {
+            ScriptLine::Drift(node, percent) => {
                 let now_ns = self.world.now_ns;
                 self.world.nodes[node].clock.drift(now_ns, percent);
                 self.world.trace.record_mark(now_ns, node, &format!("clock {percent:+} %"));
             }
-            Step::Transfer(from, to) => {
+            ScriptLine::Transfer(from, to) => {
                 self.world.trace.record_mark(
                     self.world.now_ns,
                     from,
@@ -169,7 +169,7 @@ impl ScriptRunner {
                 );
                 self.world.request(from, ClientRequest::Transfer(Some(id_of(to))));
             }
-            Step::Remove { member, leader } => {
+            ScriptLine::Remove { member, leader } => {
                 self.world.trace.record_mark(
                     self.world.now_ns,
                     leader,
@@ -177,9 +177,9 @@ impl ScriptRunner {
                 );
                 self.world.request(leader, ClientRequest::Change(Change::Remove { id: id_of(member) }));
             }
-            Step::ExpectLeader(node) => return Ok(self.expect_leader(node)),
-            Step::Advance(ms) => self.advance(ms * MILLISECOND),
-            Step::Settle => return Ok(self.settle()),
+            ScriptLine::ExpectLeader(node) => return Ok(self.expect_leader(node)),
+            ScriptLine::Advance(ms) => self.advance(ms * MILLISECOND),
+            ScriptLine::Settle => return Ok(self.settle()),
         }
         Ok(String::new())
     }
@@ -365,15 +365,15 @@ impl ScriptRunner {
 }
 
 /// Returns whether the cluster must settle again after `step`.
-fn changes_faults(step: &Step) -> bool {
+fn changes_faults(step: &ScriptLine) -> bool {
     !matches!(
         step,
-        Step::Client { .. }
-            | Step::WaitFor(_)
-            | Step::Advance(_)
-            | Step::Heal
-            | Step::Resume(_)
-            | Step::ExpectLeader(_)
+        ScriptLine::Client { .. }
+            | ScriptLine::WaitFor(_)
+            | ScriptLine::Advance(_)
+            | ScriptLine::Heal
+            | ScriptLine::Resume(_)
+            | ScriptLine::ExpectLeader(_)
     )
 }
 

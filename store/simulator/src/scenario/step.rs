@@ -30,7 +30,7 @@ use labrys_workloads::Op;
 
 /// One line of a script. See the table in the module documentation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Step {
+pub enum ScriptLine {
     StartAll,
     Elect(usize),
     Timeout(usize),
@@ -59,9 +59,9 @@ pub enum Step {
     Settle,
 }
 
-impl Step {
+impl ScriptLine {
     /// Parses a line for a cluster of `nodes` nodes.
-    pub fn parse(line: &str, nodes: usize) -> Result<Step, String> {
+    pub fn parse(line: &str, nodes: usize) -> Result<ScriptLine, String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let node = |word: &str| match numbered(word, 'n') {
             Some(node) if node < nodes => Ok(node),
@@ -73,49 +73,55 @@ impl Step {
                 .ok_or_else(|| format!("`{word}` is not a client. Use c1 to c64"))
         };
         Ok(match words[..] {
-            ["start", "all"] => Step::StartAll,
-            ["elect", one] => Step::Elect(node(one)?),
-            ["timeout", one] => Step::Timeout(node(one)?),
+            ["start", "all"] => ScriptLine::StartAll,
+            ["elect", one] => ScriptLine::Elect(node(one)?),
+            ["timeout", one] => ScriptLine::Timeout(node(one)?),
             ["client", client_name, "at", node_name, ref what @ ..] => {
                 let node_name = node_name
                     .strip_suffix(':')
                     .ok_or("a colon is missing after the node: client c1 at n1: read x")?;
-                Step::Client { client: client(client_name)?, node: node(node_name)?, op: operation(what)? }
+                ScriptLine::Client {
+                    client: client(client_name)?,
+                    node: node(node_name)?,
+                    op: operation(what)?,
+                }
             }
-            ["wait", "for", client_name] => Step::WaitFor(client(client_name)?),
-            ["cut", "off", one] => Step::CutOff(node(one)?),
-            ["cut", from, "->", to] => Step::Cut(node(from)?, node(to)?),
+            ["wait", "for", client_name] => ScriptLine::WaitFor(client(client_name)?),
+            ["cut", "off", one] => ScriptLine::CutOff(node(one)?),
+            ["cut", from, "->", to] => ScriptLine::Cut(node(from)?, node(to)?),
             ["cut", ref sides @ ..] if sides.contains(&"|") => {
                 let side = |words: &[&str]| {
                     words.iter().map(|word| node(word)).collect::<Result<Vec<usize>, String>>()
                 };
                 let mut sides = sides.split(|word| *word == "|").map(side);
                 match (sides.next(), sides.next(), sides.next()) {
-                    (Some(one), Some(other), None) => Step::Split(one?, other?),
+                    (Some(one), Some(other), None) => ScriptLine::Split(one?, other?),
                     _ => return Err("a cut has two sides: cut n1 n2 | n3".to_owned()),
                 }
             }
-            ["heal"] => Step::Heal,
-            ["hold", from, "->", to] => Step::Hold(node(from)?, node(to)?),
-            ["deliver", from, "->", to] => Step::Deliver(node(from)?, node(to)?),
-            ["pause", one] => Step::Pause(node(one)?),
-            ["pause", one, "in", "its", "next", "step"] => Step::PauseMidway(node(one)?),
-            ["resume", one] => Step::Resume(node(one)?),
-            ["kill", one] => Step::Kill(node(one)?),
-            ["power-cut", one] => Step::PowerCut(node(one)?),
-            ["restart", one] => Step::Restart(node(one)?),
-            ["slow-disk", one, by] => Step::SlowDisk(node(one)?, milliseconds(by)?),
-            ["lose", "the", "reply", "to", client_name] => Step::LoseReply(client(client_name)?),
-            ["clock", one, by] => Step::Clock(
+            ["heal"] => ScriptLine::Heal,
+            ["hold", from, "->", to] => ScriptLine::Hold(node(from)?, node(to)?),
+            ["deliver", from, "->", to] => ScriptLine::Deliver(node(from)?, node(to)?),
+            ["pause", one] => ScriptLine::Pause(node(one)?),
+            ["pause", one, "in", "its", "next", "step"] => ScriptLine::PauseMidway(node(one)?),
+            ["resume", one] => ScriptLine::Resume(node(one)?),
+            ["kill", one] => ScriptLine::Kill(node(one)?),
+            ["power-cut", one] => ScriptLine::PowerCut(node(one)?),
+            ["restart", one] => ScriptLine::Restart(node(one)?),
+            ["slow-disk", one, by] => ScriptLine::SlowDisk(node(one)?, milliseconds(by)?),
+            ["lose", "the", "reply", "to", client_name] => ScriptLine::LoseReply(client(client_name)?),
+            ["clock", one, by] => ScriptLine::Clock(
                 node(one)?,
                 milliseconds(by.strip_prefix('+').ok_or("clocks only jump ahead: +5s")?)?,
             ),
-            ["drift", one, by] => Step::Drift(node(one)?, percent(by)?),
-            ["remove", member, "at", leader] => Step::Remove { member: node(member)?, leader: node(leader)? },
-            ["expect", one, "to", "lead"] => Step::ExpectLeader(node(one)?),
-            ["transfer", from, "->", to] => Step::Transfer(node(from)?, node(to)?),
-            ["advance", by] => Step::Advance(milliseconds(by)?),
-            ["settle"] => Step::Settle,
+            ["drift", one, by] => ScriptLine::Drift(node(one)?, percent(by)?),
+            ["remove", member, "at", leader] => {
+                ScriptLine::Remove { member: node(member)?, leader: node(leader)? }
+            }
+            ["expect", one, "to", "lead"] => ScriptLine::ExpectLeader(node(one)?),
+            ["transfer", from, "->", to] => ScriptLine::Transfer(node(from)?, node(to)?),
+            ["advance", by] => ScriptLine::Advance(milliseconds(by)?),
+            ["settle"] => ScriptLine::Settle,
             _ => {
                 return Err(format!(
                     "`{line}` is not a step; store/simulator/src/scenario/step.rs lists them"
@@ -172,16 +178,19 @@ mod tests {
 
     #[test]
     fn steps_are_parsed_and_invalid_ones_are_refused_with_the_reason() {
-        assert_eq!(Step::parse("cut n1 -> n3", 3), Ok(Step::Cut(0, 2)));
-        assert_eq!(Step::parse("slow-disk n2 500ms", 3), Ok(Step::SlowDisk(1, 500)));
-        assert_eq!(Step::parse("clock n2 +5s", 3), Ok(Step::Clock(1, 5_000)));
-        assert_eq!(Step::parse("cut n1 n2 | n3", 3), Ok(Step::Split(vec![0, 1], vec![2])));
-        assert_eq!(Step::parse("drift n1 -20%", 3), Ok(Step::Drift(0, -20)));
-        assert_eq!(Step::parse("pause n1 in its next step", 3), Ok(Step::PauseMidway(0)));
-        assert_eq!(Step::parse("remove n3 at n1", 3), Ok(Step::Remove { member: 2, leader: 0 }));
+        assert_eq!(ScriptLine::parse("cut n1 -> n3", 3), Ok(ScriptLine::Cut(0, 2)));
+        assert_eq!(ScriptLine::parse("slow-disk n2 500ms", 3), Ok(ScriptLine::SlowDisk(1, 500)));
+        assert_eq!(ScriptLine::parse("clock n2 +5s", 3), Ok(ScriptLine::Clock(1, 5_000)));
+        assert_eq!(ScriptLine::parse("cut n1 n2 | n3", 3), Ok(ScriptLine::Split(vec![0, 1], vec![2])));
+        assert_eq!(ScriptLine::parse("drift n1 -20%", 3), Ok(ScriptLine::Drift(0, -20)));
+        assert_eq!(ScriptLine::parse("pause n1 in its next step", 3), Ok(ScriptLine::PauseMidway(0)));
+        assert_eq!(ScriptLine::parse("remove n3 at n1", 3), Ok(ScriptLine::Remove { member: 2, leader: 0 }));
         let op = Op::new("write", Value::Int(1)).on_key(Value::from("x"));
-        assert_eq!(Step::parse("client c1 at n2: write x 1", 3), Ok(Step::Client { client: 0, node: 1, op }));
-        let refused = |line: &str| Step::parse(line, 3).unwrap_err();
+        assert_eq!(
+            ScriptLine::parse("client c1 at n2: write x 1", 3),
+            Ok(ScriptLine::Client { client: 0, node: 1, op })
+        );
+        let refused = |line: &str| ScriptLine::parse(line, 3).unwrap_err();
         assert!(refused("kill n4").contains("n1 to n3"));
         assert!(refused("kill n0").contains("n1 to n3"));
         assert!(refused("client c1 at n2: increment x").contains("read x"));

@@ -62,7 +62,8 @@ fn what_needs_real_programs_is_refused() {
 #[test]
 fn random_faults_expose_an_early_lease_expiry_to_clients() {
     let directory = tempfile::tempdir().unwrap();
-    let leases = "sim --workload lease --checks black-box --seed 1 --test-count 5 --out runs";
+    fs::write(directory.path().join("black-box.toml"), "checks = 'black-box'").unwrap();
+    let leases = "sim black-box.toml --swarm true --workload lease --seed 1 --test-count 5 --out runs";
     run(directory.path(), leases).expect_code(0);
     let defective = run(directory.path(), &format!("{leases} --defect lease-revoked-by-old-leader"));
     let printed = defective.expect_code(INVALID).stderr;

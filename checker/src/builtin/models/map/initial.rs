@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_history::{EventKind, Operation, Step, Value};
+use labrys_history::{EventKind, MicroOp, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::{Map, MapCall, MapStep, meaning};
@@ -60,7 +60,7 @@ fn first_reads(operations: &[Operation<'_>]) -> Value {
     for operation in operations {
         let (began, ended) = (operation.invoked_at(), operation.completed_at().unwrap_or(u64::MAX));
         if operation.completion().kind() == EventKind::Fail {
-            for step in Step::all_in(operation.value()).filter(|step| step.f == "w") {
+            for step in MicroOp::all_in(operation.value()).filter(|step| step.f == "w") {
                 first_tried.entry((step.key.clone(), step.value.clone())).or_insert(began);
             }
         }

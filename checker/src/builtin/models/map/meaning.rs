@@ -1,6 +1,6 @@
 //! Interprets operations as calls on a map.
 
-use labrys_history::{Completion, Operation, Step, Value};
+use labrys_history::{Completion, MicroOp, Operation, Value};
 
 use super::{MapCall, MapStep};
 use crate::builtin::declaration::Declaration;
@@ -18,7 +18,7 @@ pub(super) fn stores_vector(operation: &Operation) -> bool {
         _ => false,
     };
     match operation.f() {
-        "txn" => steps(operation).iter().filter_map(Step::parse).any(|step| stores(step.f, step.value)),
+        "txn" => steps(operation).iter().filter_map(MicroOp::parse).any(|step| stores(step.f, step.value)),
         f => argument(operation).is_some_and(|(_, value)| stores(f, &value)),
     }
 }

@@ -109,8 +109,8 @@ fn check_partition<O: Object>(
         }
     }
     assert!(
-        !(expected && linearizable::has_finding(&operations)),
-        "{} {number}: a false finding in {part:#?}",
+        !(expected && linearizable::has_bad_read(&operations)),
+        "{} {number}: a false violation in {part:#?}",
         O::NAME
     );
     let (model, intervals) = operations.erased();

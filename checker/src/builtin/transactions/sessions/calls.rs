@@ -224,21 +224,21 @@ fn found_instead(operation: &Operation<'_>) -> Option<Value> {
 }
 
 /// Whether an operation certainly took effect, and its access; `None` if the model ignores it.
-type Step = Option<(bool, MapStep)>;
+type SessionCall = Option<(bool, MapStep)>;
 
 /// Interprets each operation. A single register has the key nil.
 fn meanings(
     model: &Declaration,
     initial: &Initial,
     operations: &[Operation<'_>],
-) -> Result<Vec<Step>, ModelError> {
+) -> Result<Vec<SessionCall>, ModelError> {
     let held = match initial {
         Initial::Value(value) => value.clone(),
         _ => Value::Nil,
     };
     if model.keys == Keys::Independent {
         let register = Register::with_cas(held);
-        let step = |operation: &Operation<'_>| -> Result<Step, ModelError> {
+        let step = |operation: &Operation<'_>| -> Result<SessionCall, ModelError> {
             let key = operation.key().cloned().unwrap_or_default();
             let call = register.meaning(operation)?.call();
             Ok(call.map(|(is_known, action)| (is_known, MapStep { key, action })))
@@ -247,7 +247,7 @@ fn meanings(
     }
     let map = Map::new(&held);
     let map = map.prepared(operations).unwrap_or(map);
-    let step = |operation: &Operation<'_>| -> Result<Step, ModelError> {
+    let step = |operation: &Operation<'_>| -> Result<SessionCall, ModelError> {
         let Some((is_known, mut steps)) = map.meaning(operation)?.call() else { return Ok(None) };
         match (steps.pop(), steps.is_empty()) {
             (Some(step), true) => Ok(Some((is_known, step))),

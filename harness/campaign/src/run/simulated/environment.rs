@@ -1,7 +1,8 @@
-//! The paths and the variables that the programs of a simulated run see.
+//! The paths and environment variables that the programs of a simulated run see.
 //!
-//! A run must be the same for a colleague. So Labrys, its cache and the current directory appear at fixed paths, and the locale and the time
-//! zone are fixed. The search paths cannot be, so a run records them, and a replay restores them.
+//! A run must replay on another machine. So Labrys, its cache and the current directory appear at fixed
+//! paths, and the locale and the time zone are fixed. Search paths cannot be fixed, so a run records them and
+//! a replay restores them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use crate::run::visibility::{self, programs};
 /// Environment variables, by name.
 pub type Variables = BTreeMap<String, String>;
 
-/// The variables that hold paths. Programs get these and the [`SWITCHES`]. Others, such as `OLDPWD`, would make a run depend on the shell.
+/// The variables that hold paths. Programs get these and the [`INHERITED_PREFIXES`]. Others, such as `OLDPWD`, would make a run depend on the shell.
 pub const PATHS: [&str; 9] = [
     "PATH",
     "HOME",
@@ -32,10 +33,11 @@ pub const PATHS: [&str; 9] = [
     "LD_LIBRARY_PATH",
 ];
 
-/// The starts of the names of the variables that a user may set for a replay, e.g. for more logging.
-const SWITCHES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
+/// Name prefixes of the variables that a user may set for a replay, e.g. for more logging.
+const INHERITED_PREFIXES: [&str; 2] = ["RUST_LOG", "LABRYS_"];
 
-/// The check for leaks of `-fsanitize=address` needs ptrace(2), and would fail each program at its exit.
+/// Variables with fixed values. The leak check of `-fsanitize=address` is off, because it needs ptrace(2) and
+/// would make every program fail at exit.
 const FIXED: [(&str, &str); 3] = [("LANG", "C.UTF-8"), ("LSAN_OPTIONS", "detect_leaks=0"), ("TZ", "UTC0")];
 
 /// Returns [`Config::moved`]: Labrys's own programs and its cache.
@@ -62,13 +64,13 @@ pub fn moved(system: &System) -> Result<BTreeMap<PathBuf, PathBuf>> {
 
 /// Returns [`Config::caches`]: the user's build caches, without which each seed of `go test` would compile the standard library.
 pub fn caches(here: &Path) -> BTreeMap<PathBuf, PathBuf> {
-    /// Those in `XDG_CACHE_HOME`, each with the variable that can move it.
-    const OF_COMPILERS: [(&str, &str); 4] =
+    /// Compiler caches in `XDG_CACHE_HOME`, each with the variable that overrides its location.
+    const COMPILER_CACHES: [(&str, &str); 4] =
         [("go-build", "GOCACHE"), ("ccache", "CCACHE_DIR"), ("deno", "DENO_DIR"), ("uv", "UV_CACHE_DIR")];
-    /// Those in the home directory. They are visible anyway, but their tools take locks there.
-    const OF_PACKAGES: [&str; 5] = [".cargo", ".gradle", ".m2", ".npm", "go/pkg/mod"];
+    /// Package caches in the home directory. They are readable anyway, but their tools also take locks there.
+    const PACKAGE_CACHES: [&str; 5] = [".cargo", ".gradle", ".m2", ".npm", "go/pkg/mod"];
     let mut caches = BTreeMap::new();
-    for (name, variable) in OF_COMPILERS {
+    for (name, variable) in COMPILER_CACHES {
         let real = std::env::var_os(variable)
             .map_or_else(|| labrys_catalog::cache().with_file_name(name), PathBuf::from);
         // A script may name it by its usual path.
@@ -77,7 +79,7 @@ pub fn caches(here: &Path) -> BTreeMap<PathBuf, PathBuf> {
     }
     if let Some(home) = std::env::var_os("HOME") {
         caches.extend(
-            OF_PACKAGES
+            PACKAGE_CACHES
                 .map(|name| Path::new(&home).join(name))
                 .map(|real| (places::inside(&real, here), real)),
         );
@@ -107,7 +109,8 @@ pub fn visible(
     [canonical, visible].concat()
 }
 
-/// Returns [`Config::hidden`]: our output, in which a program would find other files in each run. What the user names stays `visible`.
+/// Returns [`Config::hidden`]: Labrys's output, which differs from run to run and would break replay. Paths
+/// that the user names stay `visible`.
 pub fn hidden(
     run: &RunDirectory,
     results: BTreeSet<PathBuf>,
@@ -147,7 +150,8 @@ pub fn inherited(here: &Path) -> Variables {
                 .split(':')
                 .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
             environment.insert(name, Vec::from_iter(paths).join(":"));
-        } else if SWITCHES.iter().any(|start| name.starts_with(start)) && !name.ends_with("_BINARY") {
+        } else if INHERITED_PREFIXES.iter().any(|start| name.starts_with(start)) && !name.ends_with("_BINARY")
+        {
             environment.insert(name, value);
         }
     }

@@ -1,4 +1,4 @@
-//! [`Execution`]: the harness, its clients and the nodes, run once under the supervisor.
+//! [`Execution`]: the harness, its clients and the nodes, run once in the simulator.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use super::Recording;
 use super::environment;
 use crate::run::child::{self, Listener, Message, tell};
-use crate::run::referee::Referee;
+use crate::run::online_checker::OnlineChecker;
 use crate::run::{Purpose, RunRequest, Until, harness};
 
 /// The hidden command that calls [`serve_supervisor`].
@@ -34,17 +34,20 @@ pub const SUPERVISOR: &str = "supervisor-process";
 /// The hidden command that calls [`serve_supervised`].
 pub const SUPERVISED: &str = "supervised-run";
 
+/// See [`Config::spin_limit`]. A lower limit would get past a spinning thread sooner, but mistake more long
+/// computations for one.
 const SPIN_LIMIT: Duration = Duration::from_secs(10);
 
-/// A run that is this many times slower than real time gets a hint.
+/// Slowdown relative to real time beyond which the progress line hints at a busy program. A lower ratio would
+/// also blame systems that are merely heavy.
 const SLOW_RATIO: u32 = 30;
 
 /// One execution of a simulated run.
 pub(crate) struct Execution {
     pub supervision: Config,
     pub directory: RunDirectory,
-    pub referee: Referee,
-    /// It has no name, so it vanishes however this process ends.
+    pub online_checker: OnlineChecker,
+    /// The trace file. It is unlinked, so it disappears however this process ends.
     _trace: File,
     _temporary: Option<TempDir>,
 }
@@ -82,7 +85,7 @@ impl Execution {
             here: Some(here.clone()),
             moved: environment::moved(system)?,
             caches: if config.is_lone_command() { environment::caches(&here) } else { BTreeMap::new() },
-            referee: None,
+            online_checker: None,
             stalls: None,
             busy_loops: None,
             trace: path_of(&trace),
@@ -92,7 +95,8 @@ impl Execution {
         let mut variables = environment::inherited(&here);
         if let Some(recording) = &request.recording {
             recording.restore(&mut variables, &supervision);
-            // A user may change an option, e.g. for more logging. A run that `shrink` has made up must not depend on this one.
+            // Reuse the recorded stalls in a replay, even if the user changed an option such as logging. Do
+            // not reuse them for a candidate of `shrink`, which must reproduce without this recording.
             let is_replay = matches!(&request.purpose, Purpose::Replay(original) if recording.has_test_of(&original.options));
             if is_replay || recording.has_options_of(config) {
                 supervision.stalls = Some(recording.stalls.clone());
@@ -103,18 +107,24 @@ impl Execution {
         supervision.hidden =
             environment::hidden(directory, request.all_results(), &here, system, &supervision.visible);
         supervision.environment = environment::completed(variables);
-        let referee = Referee::new(request, config, directory);
-        Ok(Execution { supervision, referee, directory: directory.clone(), _trace: trace, _temporary: None })
+        let online_checker = OnlineChecker::new(request, config, directory);
+        Ok(Execution {
+            supervision,
+            online_checker,
+            directory: directory.clone(),
+            _trace: trace,
+            _temporary: None,
+        })
     }
 
-    /// Prepares another execution in the same surroundings, in a directory that is thrown away.
+    /// Prepares another execution with the same environment, in a temporary directory.
     pub fn again(&self, config: &TestConfig, probes: Probes) -> Result<Execution> {
         let trace = tempfile::tempfile().context("creating a temporary file")?;
         let temporary = tempfile::tempdir_in(self.directory.internal())?;
         let directory = RunDirectory::in_empty(temporary.path().to_owned())?;
         directory.write_config(config)?;
         let request =
-            RunRequest { until: Until::as_before(self.referee.stopped_by()), ..RunRequest::default() };
+            RunRequest { until: Until::as_before(self.online_checker.stopped_by()), ..RunRequest::default() };
         let here = self.supervision.here.as_ref().context("the run has no current directory")?;
         let supervision = Config {
             directory: directory.path().to_owned(),
@@ -123,17 +133,18 @@ impl Execution {
             probes,
             ..self.supervision.clone()
         };
-        let referee = Referee::new(&request, config, &directory);
-        Ok(Execution { supervision, referee, directory, _trace: trace, _temporary: Some(temporary) })
+        let online_checker = OnlineChecker::new(&request, config, &directory);
+        Ok(Execution { supervision, online_checker, directory, _trace: trace, _temporary: Some(temporary) })
     }
 
-    /// Makes a supervisor without a referee stop the run where the recorded one was stopped.
+    /// Makes the run stop where the recorded one did, by replaying the recorded decisions instead of checking
+    /// the history.
     pub fn stop_like(&mut self, recording: &Recording) -> Result<()> {
         if recording.stopped_by.is_some() {
             let answers = self.directory.path().with_file_name("answers");
-            // The bytes before the last are zeros.
+            // One byte per check: 0 to continue, and a final 1 to stop.
             File::create(&answers)?.write_all_at(&[1], recording.questions.saturating_sub(1).into())?;
-            self.supervision.referee = Some(["/dev/null".into(), answers]);
+            self.supervision.online_checker = Some(["/dev/null".into(), answers]);
         }
         Ok(())
     }
@@ -157,7 +168,7 @@ impl Execution {
             }
         };
         let mut message = self.with_real_paths(&message);
-        // What programs could not use may be why a node has failed.
+        // A node may have failed because of something that the simulator does not provide.
         if kind == ErrorKind::Environment && !summary.missing.is_empty() {
             let missing = Vec::from_iter(summary.missing).join(", ");
             message += &format!("\nNote: programs tried what the simulator lacks: {missing}");
@@ -196,7 +207,7 @@ impl Execution {
         };
         let ((mut questions, asker), (hearer, mut answers)) = (std::io::pipe()?, std::io::pipe()?);
         let job = Job::Traced(Config {
-            referee: Some([path_of(&asker), path_of(&hearer)]),
+            online_checker: Some([path_of(&asker), path_of(&hearer)]),
             ..self.supervision.clone()
         });
         let summary = std::thread::scope(|scope| {
@@ -204,7 +215,7 @@ impl Execution {
             scope.spawn(move || -> std::io::Result<()> {
                 loop {
                     questions.read_exact(&mut [0])?;
-                    answers.write_all(&[self.referee.should_stop(&AtomicBool::new(false)).into()])?;
+                    answers.write_all(&[self.online_checker.should_stop(&AtomicBool::new(false)).into()])?;
                 }
             });
             let _asker = asker;
@@ -234,7 +245,8 @@ impl Execution {
     }
 }
 
-/// Returns what the harness is told. For a simulated run, that must be the same in every checkout, and whatever stops the run.
+/// Returns the serialized request for the harness. For a simulated run it must depend on neither the checkout
+/// nor the stop condition.
 fn input(request: &RunRequest, config: &TestConfig, here: &Path) -> Result<String> {
     let mut inner = RunRequest::new(TestOptions { out: Some(DIRECTORY.into()), ..config.to_options() });
     inner.options.make_relative_to(here);
@@ -261,7 +273,7 @@ fn path_of(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }
 
-/// Returns the error of the supervisor as the user gets it.
+/// Converts an error of the simulator into one for the user.
 pub(crate) fn explained(error: labrys_simulator::Error) -> anyhow::Error {
     if error == labrys_simulator::Error::Interrupted {
         ErrorKind::Undecided.wrap(error)
@@ -291,7 +303,7 @@ pub fn serve_supervised() -> Result<()> {
             match harness::perform(&request, config.clone(), system.clone(), namespaces, directory)? {
                 Ran::Unchecked(recorded) => Ok(recorded),
                 Ran::Checked(outcome) => {
-                    harness::tell_remarks(&outcome);
+                    harness::tell_notes_and_warnings(&outcome);
                     Ok(Recorded::default())
                 }
             }

@@ -1,5 +1,5 @@
-//! Copies of the user's own programs in the directory of a failing run. They let a later replay compare a fix with the old system, so that
-//! no run has to measure in advance how often it fails.
+//! Copies of the user's own programs in the directory of an invalid run. They let a later replay compare a
+//! fix with the old system, so that no run has to measure in advance how often it fails.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,8 +14,8 @@ use labrys_simulator::Config;
 use tempfile::TempDir;
 use walkdir::WalkDir;
 
-/// The most that the copies of one run take together.
-const MOST_BYTES: u64 = 32 << 20;
+/// Maximum total size of one run's copies. It trades disk space against having a baseline for large programs.
+const MAX_BYTES: u64 = 32 << 20;
 
 /// The extensions of programs that need not be executable.
 const CODE: [&str; 15] =
@@ -55,7 +55,7 @@ pub fn keep(
     let others =
         others.map(|program| supervision.outside(program)).filter(|file| is_code(file)).chain(description);
     let smallest_first: BTreeSet<(u64, PathBuf)> = others.filter_map(sized).collect();
-    let mut left_bytes = MOST_BYTES;
+    let mut left_bytes = MAX_BYTES;
     for (bytes, program) in smallest_first {
         let copy = places.iter().find_map(|(own, kept)| Some(kept.join(program.strip_prefix(own).ok()?)));
         if let Some(copy) = copy
@@ -76,7 +76,7 @@ pub fn keep(
 /// Unpacks what [`keep`] has written into a new directory in `parent`. The archive is untrusted.
 pub fn unpack(archive: &Path, parent: &Path) -> anyhow::Result<TempDir> {
     // Each file also takes a header, and a block on the disk.
-    const LIMIT_BYTES: u64 = 8 * MOST_BYTES;
+    const LIMIT_BYTES: u64 = 8 * MAX_BYTES;
     const TOO_LARGE: &str = "it is larger than any that Labrys writes";
     let directory = tempfile::tempdir_in(parent)?;
     let extract = || {
@@ -88,7 +88,7 @@ pub fn unpack(archive: &Path, parent: &Path) -> anyhow::Result<TempDir> {
     Ok(directory)
 }
 
-/// Returns each copy below `kept`, with the file that has taken its place.
+/// Returns each copy below `kept`, paired with the current file that it replaces.
 pub fn substitutes(supervision: &Config, system: &System, kept: &Path) -> Vec<(PathBuf, PathBuf)> {
     let mut pairs = Vec::new();
     for (own, kept) in places(supervision, system, kept) {

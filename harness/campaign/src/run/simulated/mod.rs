@@ -1,4 +1,4 @@
-//! A run in the simulator. If it has a new problem, it is executed again, to show that it replays and to tell its story.
+//! A run in the simulator. If it has a new violation, it is executed again, to show that it replays and to tell its story.
 
 mod environment;
 mod execution;
@@ -18,7 +18,7 @@ use labrys_harness::faults::{note_of_kept, planned};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::under_test::System;
 use labrys_harness::{interrupt, only_steps_wall_clocks, runner};
-use labrys_reports::Problem;
+use labrys_reports::ViolationSummary;
 use labrys_reports::story::Subject;
 use labrys_seed::Seed;
 use labrys_simulator::Summary;
@@ -34,9 +34,10 @@ use super::{Continuation, Purpose, RunRequest, Until, harness, unless_invalid};
 use crate::files::write_file;
 use crate::result::{FIXED, SWEEP, await_other_runs};
 use crate::runs::RecordedRun;
-use crate::{RunResult, problems};
+use crate::{RunResult, violations};
 
-/// A new problem needs a clock step if it shows in none of so many runs with steady clocks.
+/// A violation is attributed to a clock step if it occurs in none of this many runs with steady clocks. One
+/// run could pass by luck, and each further one costs a whole execution.
 const STEADY_RUNS: u32 = 4;
 
 /// Performs a run in `directory`, up to its verdict and its story. Returns its result only if the directory is not worth keeping.
@@ -64,9 +65,9 @@ pub(super) fn perform(
         await_other_runs(directory, &result, FIXED, "not shown to be fixed: only the replay has passed")?
     } else {
         config.sweep == Sweep::WHOLE
-            && await_other_runs(directory, &result, SWEEP, "its points have only been listed")?
+            && await_other_runs(directory, &result, SWEEP, "the sweep's points were only listed, not tried")?
     };
-    harness::tell_remarks(&outcome);
+    harness::tell_notes_and_warnings(&outcome);
     if request.is_one_of_many && config.is_lone_command() && result.is(Validity::Valid) && !awaits_others {
         return Ok(Some(result));
     }
@@ -91,7 +92,8 @@ fn execute(
         let when_slowed =
             slowed.perform(&|_| ()).and_then(|(_, recorded)| outcome_of(&slowed, config, system, recorded));
         drop(slowed);
-        // Only slowed loops replay. But they hide a bug that needs many rounds, and may make a test miss its deadline.
+        // A busy loop replays only if it is slowed down. But that can hide a bug that needs many iterations,
+        // or make a test miss its deadline, so use the slowed execution only if its outcome is the same.
         if when_slowed.is_ok_and(|other| other == outcome) {
             first.supervision.busy_loops = Some(summary.busy_loops);
             first.directory.clear().context("emptying the run directory")?;
@@ -99,7 +101,7 @@ fn execute(
             (summary, recorded) = first.perform(&|_| ())?;
             let is_same = outcome_of(first, config, system, recorded.clone())? == outcome;
             if !is_same && outcome.0 != Validity::Valid {
-                return Err(ErrorKind::Undecided.wrap(anyhow::anyhow!("the command has busy loops, and has ended differently after it had twice not passed. Repeat the run")));
+                return Err(ErrorKind::Undecided.wrap(anyhow::anyhow!("the command has busy loops, and its result changed after two attempts that did not pass. Repeat the run")));
             }
         } else {
             let warning = "the command ends differently if its busy loops are slowed down. The verdict is that at full speed";
@@ -125,7 +127,8 @@ fn outcome_of(
     Ok((verdict.validity, Failure::all(&verdict).into_iter().map(|failure| failure.id).collect()))
 }
 
-/// Returns whether a failure of this run is news, rather than what a replay or a shrinker expects.
+/// Returns whether the run looks for new violations, rather than reproducing one for a replay or for
+/// shrinking.
 fn is_searching(request: &RunRequest) -> bool {
     matches!(request.purpose, Purpose::Test)
         && !request.is_repetition
@@ -167,12 +170,13 @@ struct Checked<'a> {
     first: Execution,
     summary: Summary,
     verdict: Verdict,
-    /// Whether it has passed, and other runs will decide its verdict.
+    /// Whether the run passed, but its verdict depends on a sweep or on the verification of a fix.
     awaits_others: bool,
 }
 
 impl Checked<'_> {
-    /// Does all that follows the verdict. `story` is the failure whose story is wanted in any case.
+    /// Reports, records and, if needed, repeats the checked run. If `story` is set, always records the story
+    /// of that violation.
     fn finish(&self, story: Option<&FailureId>) -> Result<()> {
         if let Purpose::Determinism = self.request.purpose {
             return self.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
@@ -180,7 +184,7 @@ impl Checked<'_> {
         let validity = self.verdict.validity;
         unless_invalid(validity, self.keep_failure(), &tell)?;
         unless_invalid(validity, self.announce(), &tell)?;
-        // No seed repeats the moment of an interrupt.
+        // An interrupted run cannot be replayed, because the seed does not determine when the signal came.
         if interrupt::received().is_some() {
             return Ok(());
         }
@@ -189,18 +193,18 @@ impl Checked<'_> {
 
     /// Returns the violation that has stopped the run, or else the first that is not known, or else the first.
     fn violation(&self) -> Option<Failure> {
-        let stopped_by = self.first.referee.stopped_by();
+        let stopped_by = self.first.online_checker.stopped_by();
         Failure::all(&self.verdict)
             .into_iter()
             .min_by_key(|it| (Some(&it.id) != stopped_by.as_ref(), self.request.is_known(&it.id)))
     }
 
-    /// Tells of a new violation at once, since the repetition takes as long as the run.
+    /// Reports a new violation at once, because the repetition takes as long as the run.
     fn announce(&self) -> Result<()> {
         let Some(violation) = self.violation() else { return Ok(()) };
         if !is_searching(self.request)
             || self.request.is_known(&violation.id)
-            || self.new_problems().is_empty()
+            || self.new_violations().is_empty()
         {
             return Ok(());
         }
@@ -213,7 +217,8 @@ impl Checked<'_> {
         Ok(())
     }
 
-    /// Keeps what is needed to test a fix, if the run has a violation. Its `test.toml` then does that, wherever it is copied to.
+    /// If the run has a violation, saves what is needed to verify a fix. Its `test.toml` is then a regression
+    /// test, wherever it is copied to.
     fn keep_failure(&self) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
         let Some(violation) = self.violation() else { return Ok(()) };
@@ -225,7 +230,8 @@ impl Checked<'_> {
             .context("the programs of this run could not be kept")
     }
 
-    /// Writes the run's recording. If the run must be repeated, or the story of a failure is `wanted`, repeats it.
+    /// Writes the run's recording. If the run must be repeated, or the story of a violation is `wanted`,
+    /// repeats it.
     fn record(&self, wanted: Option<&FailureId>) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
         let mut recording = Recording::of(
@@ -234,15 +240,16 @@ impl Checked<'_> {
             supervision,
             &self.summary,
             directory,
-            &self.first.referee,
+            &self.first.online_checker,
         )?;
         write_file(&directory.recording(), serde_json::to_vec(&recording)?)?;
         write_file(&directory.costs(), serde_json::to_vec_pretty(&self.summary.costs)?)?;
-        let is_new = self.request.experiment().is_none() && !self.awaits_others && self.has_new_problem()?;
+        let is_new =
+            self.request.experiment().is_none() && !self.awaits_others && self.has_new_violation()?;
         let is_invalid = self.verdict.validity == Validity::Invalid;
         let comparison = self.compare(&recording);
         let must_repeat = match comparison {
-            // A new line in a log changes the story, although not the run.
+            // Added logging can change the story even though the execution is identical.
             Some(Comparison::Identical) => is_invalid,
             Some(Comparison::Unexplained) => true,
             Some(Comparison::Changed) | None => is_new || wanted.is_some(),
@@ -279,10 +286,11 @@ impl Checked<'_> {
         Some(comparison)
     }
 
-    /// Executes the run again, and returns what the `probes` have watched. Fails unless the execution is identical.
+    /// Executes the run again, and returns what the `probes` recorded. Fails unless the execution is
+    /// identical.
     fn repeat(&self, probes: Probes) -> Result<Vec<Effect>> {
         let second = self.first.again(self.config, probes)?;
-        // Its warnings are those of the first.
+        // Drop the warnings, which repeat those of the first execution.
         let result = second.perform(&|_| ()).context("the second run has failed");
         match (first_difference(&self.first.supervision.trace, &second.supervision.trace)?, result) {
             (None, result) => Ok(result?.0.effects),
@@ -291,16 +299,16 @@ impl Checked<'_> {
         }
     }
 
-    /// Returns the problems that the run is the first of its series to have.
-    fn new_problems(&self) -> Vec<Problem> {
-        let mut problems = problems::of_run(self.config, &self.first.directory);
-        problems.retain(|problem| self.request.is_new(problem));
-        problems
+    /// Returns the violations that the run is the first of its series to have.
+    fn new_violations(&self) -> Vec<ViolationSummary> {
+        let mut violations = violations::of_run(self.config, &self.first.directory);
+        violations.retain(|violation| self.request.is_new(violation));
+        violations
     }
 
-    /// Returns whether the run has a new problem. Finds out first which problems need its clock steps, unless all have been seen without.
-    fn has_new_problem(&self) -> Result<bool> {
-        if !self.new_problems().is_empty()
+    /// Returns whether the run has a new violation. Finds out first which violations need its clock steps, unless all have been seen without.
+    fn has_new_violation(&self) -> Result<bool> {
+        if !self.new_violations().is_empty()
             && only_steps_wall_clocks(self.config, self.system, &planned(self.config)?.schedule)
             && let Err(error) = self.try_steady_clocks()
         {
@@ -308,11 +316,11 @@ impl Checked<'_> {
                 "it is not known whether this run needs its clock steps: {error:#}"
             )));
         }
-        Ok(!self.new_problems().is_empty())
+        Ok(!self.new_violations().is_empty())
     }
 
-    /// Repeats the run, but the supervisor ignores its clock steps. Unlike a run without those faults, this one keeps all of its timing
-    /// until a program acts on the time of day.
+    /// Repeats the run, but the simulator ignores its clock steps. Unlike a run without those faults, this
+    /// one keeps all of its timing until a program acts on the time of day.
     fn try_steady_clocks(&self) -> Result<()> {
         let mut verdicts = Vec::new();
         for number in 0..STEADY_RUNS {
@@ -326,7 +334,7 @@ impl Checked<'_> {
                 .push(runner::check_later(self.config, self.system, &steady.directory, recorded)?.verdict);
             interrupt::check()?;
             write_file(&self.first.directory.steady_verdicts(), serde_json::to_vec(&verdicts)?)?;
-            if !self.new_problems().iter().any(|problem| problem.needs_clock_step) {
+            if !self.new_violations().iter().any(|violation| violation.needs_clock_step) {
                 break;
             }
         }

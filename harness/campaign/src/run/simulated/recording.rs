@@ -12,16 +12,16 @@ use labrys_simulator::{BusyLoop, Config, Stall, Summary, places};
 use serde::{Deserialize, Serialize};
 
 use super::environment::{PATHS, Variables};
-use crate::run::referee::Referee;
+use crate::run::online_checker::OnlineChecker;
 use crate::run::{Message, RunRequest};
 
-/// The number of changed inputs that a message names.
+/// Maximum number of changed inputs that a message names, to keep it short.
 const MAX_NAMED: usize = 5;
 
 /// What a replay of a simulated run restores, and what it is compared with.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Recording {
-    /// Where relative paths started.
+    /// The run's working directory.
     pub(crate) directory: PathBuf,
     /// The [`PATHS`] and `RUST_LOG`, as programs saw them. Other variables might be secrets.
     environment: Variables,
@@ -29,11 +29,11 @@ pub struct Recording {
     pub(super) busy_loops: Option<BTreeMap<String, BusyLoop>>,
     /// The violation after which the run was stopped, if it was.
     pub(crate) stopped_by: Option<FailureId>,
-    /// How often the referee was asked.
+    /// Number of times that the run asked whether to stop.
     pub(super) questions: u32,
-    /// The options, without those that say where files are.
+    /// Checksum of the options, excluding file locations.
     options_crc32c: u32,
-    /// The same, without those of the system.
+    /// Like `options_crc32c`, but also excluding the system's options.
     test_crc32c: u32,
     /// See [`RunRequest::results`].
     pub(crate) results: BTreeSet<PathBuf>,
@@ -41,16 +41,17 @@ pub struct Recording {
     /// A hash of the system calls, with their arguments and results.
     digest: u64,
     history_crc32c: u32,
-    /// How a repetition has differed, if one has.
+    /// How a repetition differed from the run, if it did.
     pub(super) difference: Option<String>,
 }
 
 /// What can make two runs with the same options differ.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Inputs {
-    /// The executables, libraries and scripts, by the paths at which programs see them.
+    /// Checksums of the executables, libraries and scripts, by their paths in the sandbox.
     files_crc32c: BTreeMap<PathBuf, u32>,
-    /// The variables, except for secrets, which a checksum would help to guess.
+    /// Checksums of the environment variables. Secrets are omitted, because a checksum would help to guess
+    /// them.
     variables_crc32c: BTreeMap<String, u32>,
     /// The path from the current directory to the system.
     system: PathBuf,
@@ -76,7 +77,7 @@ impl Recording {
         supervision: &Config,
         summary: &Summary,
         run: &RunDirectory,
-        referee: &Referee,
+        online_checker: &OnlineChecker,
     ) -> Result<Recording> {
         let mut environment = BTreeMap::from_iter(supervision.environment.iter().cloned());
         environment.retain(|name, value| {
@@ -88,8 +89,8 @@ impl Recording {
             environment,
             stalls: summary.stalls.clone(),
             busy_loops: supervision.busy_loops.clone(),
-            stopped_by: referee.stopped_by(),
-            questions: referee.questions(),
+            stopped_by: online_checker.stopped_by(),
+            questions: online_checker.questions(),
             results: request.all_results(),
             options_crc32c: options_crc32c(config.to_options()),
             test_crc32c: options_crc32c(config.to_options().without_system()),
@@ -124,8 +125,9 @@ impl Recording {
         }
     }
 
-    /// Returns whether the recorded value of a variable still leads to the run's files. If its `present` value has a new directory with
-    /// another version of one, the user means to try that.
+    /// Returns whether the recorded value of a search path still finds the run's files. Returns `false` if
+    /// its `present` value adds a directory with another version of one, because the user then wants to test
+    /// that version.
     fn can_restore(&self, name: &str, present: &str, supervision: &Config) -> bool {
         let old = Vec::from_iter(self.environment.get(name).into_iter().flat_map(std::env::split_paths));
         let new = Vec::from_iter(
@@ -143,7 +145,7 @@ impl Recording {
     }
 
     /// Returns why a replay of this run under `supervision` may differ from it.
-    pub(crate) fn doubts(&self, config: &TestConfig, supervision: &Config) -> Vec<String> {
+    pub(crate) fn replay_warnings(&self, config: &TestConfig, supervision: &Config) -> Vec<String> {
         let now = Inputs::of(config, supervision, self.inputs.files_crc32c.keys());
         let changes = now.changes_since(&self.inputs, false);
         let changed =
@@ -209,7 +211,8 @@ impl Inputs {
             let has_changed = match (self.files_crc32c.get(file), before.files_crc32c.get(file)) {
                 (Some(now), Some(before)) => now != before,
                 (None, _) if !file.starts_with(places::MOVED) && !file.exists() => true,
-                // Another execution can read other files, which says nothing about the cause.
+                // A file that only one execution read may be an effect of the difference rather than its
+                // cause.
                 (None, _) | (_, None) => with_bytecode && is_bytecode(file),
             };
             if has_changed {

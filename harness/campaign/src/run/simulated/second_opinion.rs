@@ -1,6 +1,8 @@
-//! Tries a run that has failed before any fault on real nodes. The simulator is an emulation, and may be to blame.
+//! Repeats a simulated run on real nodes if it went wrong before any fault, because the simulator itself may
+//! be to blame.
 //!
-//! The outcome is only told to the user. A pass clears nothing, since the simulator is meant to find what real nodes seldom show.
+//! The outcome is reported, but does not change the verdict: the simulator is meant to find what real nodes
+//! seldom show.
 
 use std::time::Duration;
 
@@ -16,7 +18,8 @@ use crate::RunResult;
 use crate::files::from_here;
 use crate::result::first_violation;
 
-/// The bounds of the real time that the user waits for the workload. A start that hangs gets the upper one too.
+/// Bounds on the workload's duration on real nodes: long enough to do some work, and short enough to wait
+/// for. The upper bound also limits a start that hangs.
 const MIN_TIME: Duration = Duration::from_secs(1);
 const MAX_TIME: Duration = Duration::from_secs(10);
 
@@ -29,7 +32,7 @@ pub fn violation_before_faults(history: &History, verdict: &Verdict) -> Option<D
         .then_some(Duration::from_nanos(violation_ns))
 }
 
-/// Returns a sentence about what happens on real nodes to a run that has failed `after` this time.
+/// Repeats on real nodes a run that went wrong `after` this time, and describes the outcome in a sentence.
 pub fn ask(simulated: &Execution, config: &TestConfig, after: Duration) -> String {
     // A run without clients must have faults.
     let nemesis =
@@ -51,7 +54,7 @@ pub fn ask(simulated: &Execution, config: &TestConfig, after: Duration) -> Strin
     let outcome = outcome.lines().next().unwrap_or_default().trim_end_matches('.');
     let command = format!("labrys test {}", from_here(simulated.directory.config()));
     match result.validity {
-        Some(Validity::Valid) => "on real nodes, a short run passes. Either the failure is rare there, or the simulator differs from Linux".to_owned(),
+        Some(Validity::Valid) => "on real nodes, a short run passes. Either the violation is rare there, or the simulator differs from Linux".to_owned(),
         Some(Validity::Invalid) => format!("on real nodes, it fails too: {}", result.reason),
         Some(Validity::Unknown) | None => format!("on real nodes, a short run gives no answer ({outcome}). To look at one: {command}"),
     }

@@ -1,4 +1,5 @@
-//! Turns what the supervisor has watched into steps, and writes the story that a run's reports show.
+//! Converts the effects that the simulator recorded into steps, and writes the story that a run's reports
+//! show.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -6,9 +7,9 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_checker::failure::gist;
+use labrys_checker::failure::slug;
 use labrys_harness::run_directory::RunDirectory;
-use labrys_reports::story::{Access, CLIENTS, Step, StepKind, Subject};
+use labrys_reports::story::{Access, CLIENTS, StepKind, StoryStep, Subject};
 use labrys_sanitize::secrets;
 use labrys_simulator::DIRECTORY;
 use labrys_simulator::control::TrapAction;
@@ -18,7 +19,8 @@ use labrys_testbed::{HARNESS_ADDRESS, OBSERVER_ADDRESS};
 
 use crate::files::write_file;
 
-/// Number of steps before the violation that a run directory lists.
+/// Number of steps before the violation that a run directory lists. More would reach further back, but make
+/// every invalid run larger.
 const LISTED_STEPS: usize = 10_000;
 
 /// Returns the probes that record what the story of `subject` needs.
@@ -38,14 +40,14 @@ pub fn write_story(
     effects: &[Effect],
     nodes: &[String],
 ) -> anyhow::Result<()> {
-    let steps: Vec<Step> =
+    let steps: Vec<StoryStep> =
         effects.iter().filter_map(|effect| step_of(effect, nodes)).flat_map(lines_of).collect();
     write_file(&run.story(), serde_json::to_vec_pretty(&subject.story(&steps))?)?;
     let last = steps[steps.len().saturating_sub(LISTED_STEPS)..].iter();
     write_file(&run.steps(), String::from_iter(last.map(|step| format!("{step}\n"))))
 }
 
-fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
+fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
     let name = |address: Ipv4Addr| match address {
         HARNESS_ADDRESS => Some(CLIENTS),
         _ if address.is_loopback() => None,
@@ -56,7 +58,7 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
         Object::Link { from, to, intent } => {
             let end_at =
                 |address| from.iter().chain([to]).copied().find(|end: &SocketAddrV4| *end.ip() == address);
-            // Labrys's own questions are no part of the story.
+            // Leave out the observer's own requests.
             if end_at(OBSERVER_ADDRESS).is_some() {
                 return None;
             }
@@ -93,7 +95,7 @@ fn step_of(effect: &Effect, nodes: &[String]) -> Option<Step> {
     let binary_bytes = (effect.is_binary && node != CLIENTS).then_some(effect.length);
     let time_ns = u64::try_from(effect.at.as_nanos()).ok()?;
     let file = if let Object::Files(paths) = &effect.object { paths.first().cloned() } else { None };
-    Some(Step {
+    Some(StoryStep {
         file,
         time_ns,
         node: node.to_owned(),
@@ -115,23 +117,23 @@ fn access_of(intent: Intent) -> Option<Access> {
 }
 
 /// Makes a step of each line that is logged, without its timestamp, and puts other data on one line.
-fn lines_of(step: Step) -> Vec<Step> {
+fn lines_of(step: StoryStep) -> Vec<StoryStep> {
     if step.kind != StepKind::Log || step.binary_bytes.is_some() {
-        return vec![Step { data: Vec::from_iter(step.data.split_whitespace()).join(" "), ..step }];
+        return vec![StoryStep { data: Vec::from_iter(step.data.split_whitespace()).join(" "), ..step }];
     }
     let of_line = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let time = words
             .iter()
-            .take_while(|word| gist(word).is_empty())
+            .take_while(|word| slug(word).is_empty())
             .position(|word| word.matches(':').count() >= 2);
-        Step { data: words[time.map_or(0, |at| at + 1)..].join(" "), ..step.clone() }
+        StoryStep { data: words[time.map_or(0, |at| at + 1)..].join(" "), ..step.clone() }
     };
     step.data.lines().map(of_line).filter(|line| !line.data.is_empty()).collect()
 }
 
-/// Names the innermost functions of the program itself, after the function of a library that they have called. Also returns how many
-/// of the named functions are in libraries.
+/// Formats a stack: the library function that was called, then the program's own innermost functions. Also
+/// returns how many of the named functions are in libraries.
 fn place(stack: &[Frame]) -> (String, usize) {
     let first = stack.iter().position(Frame::is_of_user).map_or(0, |own| own.saturating_sub(1));
     if stack.is_empty() {

@@ -77,18 +77,21 @@ pub struct PlannedFaults {
     closing_ns: u64,
     /// Whether the outage budget was spent at the last check.
     is_suspended: bool,
-    /// Whom to ask for withheld faults, until there are some, and when to ask next.
-    asks: Option<(AskForKept, u64)>,
+    /// The function that returns the faults to keep, and when to poll it next. `None` once it has returned a
+    /// list.
+    kept_poll: Option<(PollKept, u64)>,
     has_fired: Option<HasFired>,
     /// The faults that may stay armed. For each one that is overdue, when it should have ended and when it was last seen not to have fired.
     armed: BTreeMap<u64, Option<(u64, u64)>>,
 }
 
-/// Returns the IDs of the only faults that go on, once there is such a list. The others are *withheld*.
-type AskForKept = fn() -> Option<Vec<u64>>;
+/// Returns the IDs of the faults to keep, or `None` while all are kept. See the module `kept`.
+type PollKept = fn() -> Option<Vec<u64>>;
 
 const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
 
+/// How often triggers are polled. A shorter interval catches briefer states, but wakes the generator more
+/// often.
 const POLL_INTERVAL_NS: u64 = 10 * NANOSECONDS_PER_MILLISECOND;
 
 /// A triggered fault is skipped if the end of the run would cut it shorter than this.
@@ -98,11 +101,15 @@ const MIN_DURATION_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
 /// planned for the same time and run one after another. Most take less time than this.
 const MAX_LATENESS_NS: u64 = 50 * NANOSECONDS_PER_MILLISECOND;
 
-/// The interval of the question for withheld faults while no operation wakes the generator. Each wake-up costs real time.
+/// How often to poll for the faults to keep while no operation wakes the generator. It is longer than
+/// `POLL_INTERVAL_NS`, because each wake-up of a simulated run costs real time.
 const IDLE_POLL_INTERVAL_NS: u64 = 100 * NANOSECONDS_PER_MILLISECOND;
 
+/// How often to check whether an overdue fault has fired. Each check may read a file on every node.
 const ARMED_POLL_INTERVAL_NS: u64 = 100 * NANOSECONDS_PER_MILLISECOND;
 
+/// The delay before the first retry of a failed undo. A shorter one ends the fault sooner, but keeps the
+/// nemesis busy while the cause persists.
 const RETRY_AFTER_NS: u64 = 500 * NANOSECONDS_PER_MILLISECOND;
 
 struct ArmedFault {
@@ -181,7 +188,7 @@ impl PlannedFaults {
             last_step_ns: None,
             closing_ns: u64::MAX,
             is_suspended: false,
-            asks: None,
+            kept_poll: None,
             has_fired: None,
             armed: BTreeMap::new(),
         }
@@ -197,8 +204,8 @@ impl PlannedFaults {
         PlannedFaults { last_step_ns, ..self }
     }
 
-    /// Sets from when faults close the run. Those are neither delayed nor skipped, and the others end before them. Call it after
-    /// [`PlannedFaults::preserve_spacing`].
+    /// Sets the start time of the last episode's final faults. Those are neither delayed nor skipped, and the
+    /// others end before them. Call it after [`PlannedFaults::preserve_spacing`].
     pub(crate) fn closing_at(self, closing_ms: Option<u64>) -> PlannedFaults {
         let Some(closing_ns) = closing_ms.map(|ms| ms * NANOSECONDS_PER_MILLISECOND) else { return self };
         let last_step_ns = self.steps.iter().map(|(at_ns, _)| *at_ns).rfind(|at_ns| *at_ns < closing_ns);
@@ -210,7 +217,7 @@ impl PlannedFaults {
     fn postpone(&mut self, now_ns: u64) {
         let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else { return };
         let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(MAX_LATENESS_NS) else { return };
-        // A list of faults has whole milliseconds.
+        // Round down to milliseconds, so that a fault list can express the new times.
         let by_ns = by_ns - by_ns % NANOSECONDS_PER_MILLISECOND;
         for (at_ns, _) in self.steps.iter_mut().take_while(|(at_ns, _)| *at_ns < last_ns) {
             *at_ns = at_ns.saturating_add(by_ns).min(last_ns);
@@ -218,7 +225,7 @@ impl PlannedFaults {
     }
 
     /// Sets where to note when each step was due.
-    pub(crate) fn noting(self, due_times: DueTimes) -> PlannedFaults {
+    pub(crate) fn with_due_times(self, due_times: DueTimes) -> PlannedFaults {
         PlannedFaults { due_times, ..self }
     }
 
@@ -244,8 +251,9 @@ impl PlannedFaults {
         PlannedFaults { has_fired: Some(has_fired), armed, ..self }
     }
 
-    /// Puts off the undo that is due, if its fault is still armed. Once an overdue fault has fired on one node, the others get a third of
-    /// its duration to reach the point too. Returns `None` if nothing was put off.
+    /// Postpones the undo that is due, if its fault is still armed. Once an overdue fault has fired on one
+    /// node, the others get a third of its duration to reach the point too. Returns `None` if nothing was
+    /// postponed.
     fn keep_armed(&mut self, now_ns: u64) -> Option<()> {
         let (has_fired, last_ns) = (self.has_fired.as_ref()?, self.last_step_ns.unwrap_or(self.ends_ns));
         let (_, due) = self.steps.front().filter(|(at_ns, _)| *at_ns <= now_ns)?;
@@ -267,38 +275,40 @@ impl PlannedFaults {
         Some(())
     }
 
-    /// Sets whom to ask for withheld faults: every 10 ms, and before each fault begins.
-    pub(crate) fn asking(self, ask: Option<AskForKept>) -> PlannedFaults {
-        PlannedFaults { asks: ask.map(|ask| (ask, 0)), ..self }
+    /// Sets the function that returns the faults to keep. It is polled every 10 ms, and before each fault
+    /// begins.
+    pub(crate) fn with_kept_faults(self, ask: Option<PollKept>) -> PlannedFaults {
+        PlannedFaults { kept_poll: ask.map(|ask| (ask, 0)), ..self }
     }
 
-    /// Skips or ends the faults that are withheld. Returns when to ask again.
-    fn check_withheld(&mut self, now_ns: u64) -> Option<u64> {
-        let (ask, asks_at_ns) = self.asks?;
-        // These times include those of the budget, so a run wakes equally often with a plan and with a list.
+    /// Polls for the faults to keep, and skips or ends all others. Returns when to poll again.
+    fn check_kept(&mut self, now_ns: u64) -> Option<u64> {
+        let (ask, polls_at_ns) = self.kept_poll?;
+        // The outage budget is checked at whole seconds, which are multiples of this interval. So a run wakes
+        // at the same times with planned faults as with a fault list, which has no budget.
         let wakes_ns = (now_ns + 1).next_multiple_of(IDLE_POLL_INTERVAL_NS);
-        if now_ns < asks_at_ns && self.due(now_ns).is_none() {
+        if now_ns < polls_at_ns && self.due(now_ns).is_none() {
             return Some(wakes_ns);
         }
         let Some(kept) = ask() else {
-            self.asks = Some((ask, (now_ns + 1).next_multiple_of(POLL_INTERVAL_NS)));
+            self.kept_poll = Some((ask, (now_ns + 1).next_multiple_of(POLL_INTERVAL_NS)));
             return Some(wakes_ns);
         };
-        let is_withheld = |id: u64| !kept.contains(&id);
-        self.asks = None;
+        let is_dropped = |id: u64| !kept.contains(&id);
+        self.kept_poll = None;
         let to_apply =
             |(_, op): &(u64, Op)| step_of(&op.value).filter(|(_, action)| *action == Action::Apply);
         let skipped: BTreeSet<u64> =
-            self.steps.iter().filter_map(to_apply).map(|(id, _)| id).filter(|id| is_withheld(*id)).collect();
+            self.steps.iter().filter_map(to_apply).map(|(id, _)| id).filter(|id| is_dropped(*id)).collect();
         lock(&self.skipped_faults.0).extend(skipped.iter().map(|id| (*id, self.all[id].clone())));
-        self.armed.retain(|id, _| !is_withheld(*id));
-        self.waiting.retain(|waiting| !is_withheld(waiting.fault.id));
+        self.armed.retain(|id, _| !is_dropped(*id));
+        self.waiting.retain(|waiting| !is_dropped(waiting.fault.id));
         self.held.retain(|(.., fault)| !skipped.contains(&fault.id));
         self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| !skipped.contains(&id)));
-        for (ends_ns, ..) in self.held.iter_mut().filter(|(.., fault)| is_withheld(fault.id)) {
+        for (ends_ns, ..) in self.held.iter_mut().filter(|(.., fault)| is_dropped(fault.id)) {
             *ends_ns = now_ns;
         }
-        self.end_now(now_ns, is_withheld);
+        self.end_now(now_ns, is_dropped);
         None
     }
 
@@ -334,7 +344,8 @@ impl PlannedFaults {
         }
     }
 
-    /// A sequence that is merely late is completed, because its first steps test little without the others.
+    /// Returns whether to skip a fault that is due. A sequence that is merely late is completed, because its
+    /// first steps test little without the others.
     fn is_skipped(&self, fault: &Scheduled, now_ns: u64) -> bool {
         let is_in_sequence =
             |id: &u64| self.all.get(id).is_some_and(|it| it.sequence_at_ms == fault.sequence_at_ms);
@@ -488,7 +499,7 @@ pub fn step_of(value: &Value) -> Option<(u64, Action)> {
 impl Generator for PlannedFaults {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         self.check_triggers(context.time_ns);
-        let wakes_ns = [self.check_budget(context.time_ns), self.check_withheld(context.time_ns)];
+        let wakes_ns = [self.check_budget(context.time_ns), self.check_kept(context.time_ns)];
         // Early undos and retries are scheduled from the current time, so they must not be postponed.
         let is_concurrent = context.threads().nemesis_count() > 1;
         if is_concurrent && !self.is_suspended {

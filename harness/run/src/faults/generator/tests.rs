@@ -381,7 +381,7 @@ fn withheld_faults_end_or_are_skipped() {
         let schedule = Schedule { faults: vec![kill(0, 100, 900, None), kill(1, 600, 100, None)] };
         let generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default));
         let from_300_ms = |at_ms| KEPT.set((at_ms >= 300).then_some(kept));
-        steps_of(generator.asking(Some(|| KEPT.get().map(Vec::from))), from_300_ms).0
+        steps_of(generator.with_kept_faults(Some(|| KEPT.get().map(Vec::from))), from_300_ms).0
     };
     assert_eq!(steps(&[0, 1]).len(), 4);
     assert_eq!(steps(&[0]), [(100, Action::Apply, 0), (1_000, Action::Undo, 0)]);

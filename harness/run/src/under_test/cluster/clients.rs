@@ -52,7 +52,8 @@ impl Cluster {
         started.join_all().await;
     }
 
-    /// Returns the variable with which a workload's program makes its assertions count like those of a client.
+    /// Returns the environment variable that tells a workload's program where to write its assertions. They
+    /// count like those of a client.
     pub(crate) fn workload_environment(&self) -> std::io::Result<Vec<(&'static str, PathBuf)>> {
         let Some(directory) = assertions_directory(&self.settings) else { return Ok(Vec::new()) };
         std::fs::create_dir_all(&directory)?;
@@ -113,7 +114,7 @@ pub(crate) fn python_directory(scratch: &Path) -> PathBuf {
 pub(super) fn python_path(settings: &ClusterSettings) -> Result<Option<OsString>> {
     let Some(directory) = settings.scratch.as_deref().map(python_directory) else { return Ok(None) };
     let package = directory.join("labrys");
-    // A command may be importing it.
+    // Do not rewrite the package: a running command may be importing it.
     if !package.exists() {
         std::fs::create_dir_all(&package)?;
         PYTHON_PACKAGE.iter().try_for_each(|(name, source)| std::fs::write(package.join(name), source))?;

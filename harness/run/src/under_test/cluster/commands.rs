@@ -13,7 +13,7 @@ use super::Cluster;
 use super::health::CHECK_TIMEOUT;
 use crate::under_test::{Description, NodeStatus, Question, Readiness, Request, StatusSource, Unhealthy};
 
-/// Timeout for the commands that prepare a node.
+/// Timeout for the commands that prepare a node. Generous, because it only has to end a command that hangs.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A shell script that changes to the directory `$1` if that exists, prepends `$2` to `PATH`, and runs the remaining arguments.
@@ -44,14 +44,14 @@ impl Cluster {
     }
 
     /// Expands a question for `node`.
-    pub(super) fn asker(&self, node: usize, question: &Question) -> Asker {
+    pub(super) fn health_check(&self, node: usize, question: &Question) -> HealthCheck {
         let fill =
             |request: &Request| Request { send: self.variables[node].fill(&request.send), ..request.clone() };
         match question {
             Question::Command(line) => {
-                Asker::Command(Arc::clone(&self.processes.nodes[node].host), self.line(node, line))
+                HealthCheck::Command(Arc::clone(&self.processes.nodes[node].host), self.line(node, line))
             }
-            Question::Requests(requests) => Asker::Requests {
+            Question::Requests(requests) => HealthCheck::Requests {
                 address: self.addresses[node].clone(),
                 from: self.settings.observer_address,
                 requests: requests.iter().map(fill).collect(),
@@ -104,16 +104,16 @@ pub(super) fn is_missing(error: &HostError) -> bool {
 
 /// A [`Question`], expanded for one node.
 #[derive(Clone)]
-pub(super) enum Asker {
+pub(super) enum HealthCheck {
     Command(Arc<dyn Host>, CommandLine),
     Requests { address: String, from: Option<IpAddr>, requests: Vec<Request> },
 }
 
-impl Asker {
+impl HealthCheck {
     /// Returns the answer. Fails if the program of a command is missing.
     pub async fn ask(self, within: Duration) -> Result<Readiness> {
         match self {
-            Asker::Command(host, line) => {
+            HealthCheck::Command(host, line) => {
                 match tokio::task::spawn_blocking(move || line.run(host.as_ref(), within)).await? {
                     Err(error) if is_missing(&error) => {
                         Err(Unhealthy(format!("{error}. Change this command in the description")).into())
@@ -121,7 +121,7 @@ impl Asker {
                     outcome => Ok(outcome.map_err(|error| error.to_string())),
                 }
             }
-            Asker::Requests { address, from, requests } => {
+            HealthCheck::Requests { address, from, requests } => {
                 for request in requests {
                     let outcome = tokio::time::timeout(within, request.perform(&address, from)).await;
                     if let Err(error) = outcome.unwrap_or_else(|_| Err(anyhow!("no reply"))) {
@@ -137,15 +137,17 @@ impl Asker {
 
 /// The status of a node according to `leads`.
 pub(super) struct Leads {
-    pub asker: Asker,
+    pub health_check: HealthCheck,
     pub last: Option<(Instant, NodeStatus)>,
     /// The duration of its fastest run so far, which tells a slow command from one that hangs.
     pub fastest: Option<Duration>,
 }
 
-/// Commands cost more than protocol requests, so their result is cached for this long.
+/// Commands cost more than protocol requests, so their result is cached for this long. A longer time starts
+/// fewer processes, but notices a new leader later.
 const CACHE_TTL: Duration = Duration::from_millis(500);
 
+/// The timeout of the first `leads` command. Generous, because its usual duration is not known yet.
 const FIRST_LEADS_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait]
@@ -157,9 +159,9 @@ impl StatusSource for Leads {
             return Ok(status.clone());
         }
         // On a busy machine, a script's interpreter may not even start within the protocol timeout.
-        let patience = self.fastest.map_or(FIRST_LEADS_TIMEOUT, |fastest| fastest * 4);
-        let (limit, began) = (timeout.max(CHECK_TIMEOUT).max(patience), Instant::now());
-        let leads = matches!(self.asker.clone().ask(limit).await, Ok(Ok(())));
+        let adaptive_timeout = self.fastest.map_or(FIRST_LEADS_TIMEOUT, |fastest| fastest * 4);
+        let (limit, began) = (timeout.max(CHECK_TIMEOUT).max(adaptive_timeout), Instant::now());
+        let leads = matches!(self.health_check.clone().ask(limit).await, Ok(Ok(())));
         self.fastest = self.fastest.into_iter().chain([began.elapsed()]).min();
         // A leader that is paused has not stepped down.
         if !leads && began.elapsed() >= limit && self.last.as_ref().is_some_and(|(_, last)| last.leads()) {
@@ -193,18 +195,18 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
         let host = Arc::new(host);
-        let asker = |script: &str| {
+        let health_check = |script: &str| {
             let words = ["sh", "-c", script].map(str::to_owned).into();
-            Asker::Command(
+            HealthCheck::Command(
                 host.clone(),
                 CommandLine { words, directory: "/".to_owned(), programs: String::new() },
             )
         };
         let leader = NodeStatus { member: 1, leader: Some(1), ..NodeStatus::default() };
         let (last, fastest) = (Some((Instant::now() - CACHE_TTL, leader)), Some(Duration::ZERO));
-        let mut source = Leads { asker: asker("exec sleep 999"), last, fastest };
+        let mut source = Leads { health_check: health_check("exec sleep 999"), last, fastest };
         assert!(source.status(None, Duration::ZERO).await.is_err());
-        source.asker = asker("exit 1");
+        source.health_check = health_check("exit 1");
         assert!(!source.status(None, Duration::from_secs(60)).await.expect("an answer").leads());
     }
 

@@ -45,11 +45,11 @@ if (process.env.NODE_TEST_CONTEXT && !process.env.LABRYS_CRASH_REPORT) {
 /// The variables that make Nx and Turborepo run tasks whose results they have cached.
 const RERUN_TASKS: [&str; 2] = ["NX_SKIP_NX_CACHE", "TURBO_FORCE"];
 
-/// A directory that may have commands.
-pub(crate) struct Place {
+/// A directory that may contain the commands of a test template.
+pub(crate) struct CommandDirectory {
     /// See [`Execution::node`].
     pub node: Option<usize>,
-    /// Its path there.
+    /// The path as the node sees it.
     pub path: PathBuf,
     /// Its path on this machine.
     pub content: PathBuf,
@@ -57,9 +57,10 @@ pub(crate) struct Place {
 
 /// One execution of a command of the workload.
 pub(crate) struct Execution {
-    /// Counts the executions of a run.
+    /// The sequence number of this execution within the run.
     pub number: usize,
-    /// Chooses among the nodes that serve clients.
+    /// Selects the node whose variables the command gets: an index modulo the number of nodes that serve
+    /// clients.
     pub turn: usize,
     pub words: Vec<String>,
     /// The node on which it runs, and in whose image; `None` for the clients' machine.
@@ -68,16 +69,16 @@ pub(crate) struct Execution {
     pub within: Duration,
 }
 
-/// What an [`Execution`] has left.
+/// The result of an [`Execution`].
 pub(crate) struct Executed {
-    /// `None` if it was cut off.
+    /// The exit code, or `None` if the command timed out.
     pub exit_code: Option<i32>,
     /// Where its threads waited, if the simulator has ended it because of a deadlock.
     pub deadlock: Vec<String>,
     pub output: Vec<u8>,
     /// The end of its output.
     pub log: Vec<String>,
-    /// The file with all of that, in the run directory.
+    /// The file with its whole output, relative to the run directory.
     pub log_file: String,
     /// Whether a node has sent data to the clients' machine meanwhile.
     pub has_replies: bool,
@@ -87,7 +88,7 @@ pub(crate) struct Executed {
 /// What a command has written to `{results}`.
 #[derive(Default)]
 pub(crate) struct Results {
-    /// What its assertions add to earlier ones.
+    /// The outcomes of its assertions, without those that were already reported.
     pub assertions: Vec<Observation>,
     /// Whether it has evaluated an assertion.
     pub has_asserted: bool,
@@ -262,11 +263,12 @@ impl Cluster {
     }
 
     /// Returns the directories that the nodes' containers have at `path`, or have mounted right below it.
-    pub(crate) fn places_in_images(&self, path: &Path) -> Result<Vec<Place>> {
+    pub(crate) fn directories_in_images(&self, path: &Path) -> Result<Vec<CommandDirectory>> {
         let mut places = Vec::new();
         for (node, member) in self.members.iter().enumerate() {
             let Some(image) = &member.description.image else { continue };
-            let place = |path: &Path, content| Place { node: Some(node), path: path.to_owned(), content };
+            let place =
+                |path: &Path, content| CommandDirectory { node: Some(node), path: path.to_owned(), content };
             let mut content = Image::open(image, &self.system.directory)?.root.join(path.strip_prefix("/")?);
             for (target, source) in &member.description.container.mounts {
                 let source = self.system.directory.join(source);
@@ -282,7 +284,8 @@ impl Cluster {
         Ok(places)
     }
 
-    /// Returns whether some node has reported Antithesis's `setup_complete`, or none is the user's own. Blocks.
+    /// Returns whether some node has reported Antithesis's `setup_complete`, or all roles are built-in
+    /// systems, which never report it. Blocks.
     pub(crate) fn is_setup_complete(&self) -> Result<bool> {
         let roles = &self.system.description.roles;
         let outputs: Result<String> =
@@ -302,8 +305,9 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
     Ok((NAME.to_owned(), settings.join(",")))
 }
 
-/// Refuses a command if Bazel or Gradle says that a test's result is from its cache. No variable prevents that, and their reports do
-/// not show it. So this reads text for people, but it never gives a verdict.
+/// Refuses a command if Bazel or Gradle says that a test's result is from its cache. No variable prevents
+/// that, and their reports do not show it. So this has to parse their console output, which can lead to an
+/// error but never to a verdict.
 fn refuse_cached_pass(output: &str) -> Result<()> {
     for line in output.lines() {
         let task = line.strip_suffix(" FROM-CACHE").and_then(|path| path.rsplit(':').next());
@@ -364,7 +368,8 @@ fn pytest_options(
     let described = environment.iter().find(|(name, _)| name == VARIABLE).map(|(_, value)| value.clone());
     let others = described.or_else(|| std::env::var(VARIABLE).ok()).unwrap_or_default();
     let option = format!("--junitxml={}/junit.xml", output.display());
-    // With `-x` in a configuration file, a known failure would keep the other tests from running.
+    // With `-x` in a configuration file, a failed test that has a waiver would keep the other tests from
+    // running.
     Ok(Some((VARIABLE.to_owned(), format!("{others} --maxfail=0 {}", shlex::try_quote(&option)?))))
 }
 
@@ -433,7 +438,8 @@ fn create_replacing(path: &Path) -> Result<File> {
     file.with_context(|| path.display().to_string())
 }
 
-/// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if it was cut off.
+/// Runs a command, and returns its exit code, 128 plus the signal that has killed it, or `None` if it timed
+/// out.
 fn exit_code(command: &mut Command, host: &dyn Host, within: Duration) -> Result<Option<i32>> {
     let error = match host.execute(command, within) {
         Ok(status) => return Ok(status.code().or(status.signal().map(|signal| 128 + signal))),
@@ -471,7 +477,7 @@ fn results_in(output: &Path) -> Result<Results> {
             // Other tools write XML too. An empty file is a report that was never finished.
             if xml.contains("<testsuite") || xml.trim().is_empty() {
                 results.test_reports.push(xml.into_owned());
-                // A pipeline that collects all reports would take it for one of its own.
+                // Otherwise a CI job that collects all JUnit files would report this one too.
                 fs::remove_file(file)?;
             }
         } else if file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"history-")) {

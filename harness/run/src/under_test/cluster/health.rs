@@ -13,14 +13,16 @@ use super::Cluster;
 use super::commands::Leads;
 use crate::under_test::oracles::Circumstances;
 use crate::under_test::roles::Member;
-use crate::under_test::states::{self, Follower, StateSignal};
+use crate::under_test::states::{self, StateSignal, StateTracker};
 use crate::under_test::watcher::{self, Watcher};
 use crate::under_test::{NodeStatus, Observation, Processes, StatusSource, agreement};
 
-/// Least timeout for a status request.
+/// Minimum timeout for a status request. It is short, so that a dead node delays a check little, and grows as
+/// the wait goes on.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Least timeout for a health-check command or a first operation.
+/// Minimum timeout for a health-check command or a first operation. It is longer than `STATUS_TIMEOUT`,
+/// because a process may have to start.
 pub(in crate::under_test) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster state that fault triggers depend on.
@@ -136,19 +138,20 @@ impl Cluster {
         Ok(self.deduplicate(found))
     }
 
-    /// Like `observe`, plus the findings in the complete logs and the final exits, which reveal crashes during
-    /// shutdown. Call it after teardown.
+    /// Like `observe`, plus the violations in the complete logs and the final exits, which reveal crashes
+    /// during shutdown. Call it after teardown.
     pub async fn closing_observations(&self) -> Result<Vec<Observation>> {
         let (found, result) = self.remaining_observations().await?;
         result.map(|()| found)
     }
 
-    /// Like `closing_observations`, but returns what some nodes have even if others cannot be asked.
+    /// Like `closing_observations`, but if some nodes are unreachable, returns the observations of the others
+    /// along with the error.
     pub(crate) async fn remaining_observations(&self) -> Result<(Vec<Observation>, Result<()>)> {
         let protocol = self.system.protocol.clone();
         let patterns = self.system.description.logs.clone();
         let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
-        let (followed, state_patterns) = (self.with_watcher(Watcher::followed), self.state_patterns());
+        let (tracked, state_patterns) = (self.with_watcher(Watcher::tracked), self.state_patterns());
         let pending = self.blocking(move |processes| {
             let exits_of = |node: usize| {
                 let (name, log) = (processes.nodes[node].host.name(), processes.log(node)?);
@@ -157,22 +160,26 @@ impl Cluster {
                     has_disk_faults,
                     had_disk_errors: !processes.processes_hit_by_disk(node, false)?.is_empty(),
                 };
-                let mut findings =
-                    protocol.as_ref().map(|protocol| protocol.findings(name, &log)).unwrap_or_default();
-                let age_ms = |line| followed[node].age_ms(line);
-                findings.extend(patterns.scan(name, &log, &circumstances, age_ms)?);
+                let mut observations =
+                    protocol.as_ref().map(|protocol| protocol.scan_log(name, &log)).unwrap_or_default();
+                let age_ms = |line| tracked[node].age_ms(line);
+                observations.extend(patterns.scan(name, &log, &circumstances, age_ms)?);
                 let log = String::from_utf8_lossy(&log);
                 // Polling during the run missed the first and last lines of the log, so count the matches again in the whole log.
                 let mut counts: BTreeMap<&String, u64> =
-                    followed[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();
+                    tracked[node].signals.iter().map(|(state, signal)| (state, signal.count)).collect();
                 for (state, pattern) in &state_patterns {
                     counts.insert(state, states::count_matches(pattern, &log));
                 }
                 for (state, count) in counts {
-                    findings.push(Observation::State { node: name.to_owned(), name: state.clone(), count });
+                    observations.push(Observation::State {
+                        node: name.to_owned(),
+                        name: state.clone(),
+                        count,
+                    });
                 }
-                findings.extend(processes.assertions(node)?);
-                Ok((findings, watcher::exits_with_log(processes, node)?))
+                observations.extend(processes.assertions(node)?);
+                Ok((observations, watcher::exits_with_log(processes, node)?))
             };
             Ok((0..processes.nodes.len()).map(exits_of).collect::<Vec<Result<_>>>())
         });
@@ -216,17 +223,19 @@ impl Cluster {
             .collect()
     }
 
-    fn follower(&self, node: usize) -> Follower {
+    fn tracker(&self, node: usize) -> StateTracker {
         let states = self.system.description.states.iter();
         let commands =
             states.filter_map(|(name, state)| Some((name.clone(), self.line(node, &state.command()?))));
-        let (has_failure, protocol) = (self.system.description.logs.matcher(), self.system.protocol.clone());
+        let (may_be_violation, protocol) =
+            (self.system.description.logs.matcher(), self.system.protocol.clone());
         let is_suspect = move |text: &str| {
-            let mut findings = protocol.iter().flat_map(|protocol| protocol.findings("", text.as_bytes()));
-            text.lines().any(&has_failure)
-                || findings.any(|seen| matches!(seen, Observation::Invariant { .. }))
+            let mut observations =
+                protocol.iter().flat_map(|protocol| protocol.scan_log("", text.as_bytes()));
+            text.lines().any(&may_be_violation)
+                || observations.any(|seen| matches!(seen, Observation::Invariant { .. }))
         };
-        Follower::new(self.state_patterns(), commands.collect(), Box::new(is_suspect))
+        StateTracker::new(self.state_patterns(), commands.collect(), Box::new(is_suspect))
     }
 
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
@@ -247,7 +256,7 @@ impl Cluster {
     pub(crate) async fn is_up(&self, node: usize, timeout: Duration) -> Result<Readiness> {
         let _ = self.stays_up().await?;
         match &self.members[node].description.ready {
-            Some(ready) => self.asker(node, ready).ask(timeout).await,
+            Some(ready) => self.health_check(node, ready).ask(timeout).await,
             None => self.accepts_connections(node..node + 1).await,
         }
     }
@@ -285,7 +294,7 @@ impl Cluster {
             let Some(leads) = description.leads.as_ref() else { continue };
             let mut leaders = Vec::new();
             for &(node, _) in group {
-                if self.asker(node, leads).ask(timeout).await?.is_ok() {
+                if self.health_check(node, leads).ask(timeout).await?.is_ok() {
                     leaders.push(names[node].as_str());
                 }
             }
@@ -316,7 +325,7 @@ impl Cluster {
                 self.settings.clock.is_some(),
             );
             (0..self.addresses.len())
-                .for_each(|node| watcher.follow(&self.processes, node, self.follower(node)));
+                .for_each(|node| watcher.track(&self.processes, node, self.tracker(node)));
             watcher
         }))
     }
@@ -324,8 +333,8 @@ impl Cluster {
     /// Returns the node's status source, if it has one.
     fn source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
         self.protocol_source(node).or_else(|| {
-            let asker = self.asker(node, self.members[node].description.leads.as_ref()?);
-            Some(Box::new(Leads { asker, last: None, fastest: None }))
+            let health_check = self.health_check(node, self.members[node].description.leads.as_ref()?);
+            Some(Box::new(Leads { health_check, last: None, fastest: None }))
         })
     }
 

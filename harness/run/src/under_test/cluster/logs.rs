@@ -1,4 +1,5 @@
-//! Finds the failures that nodes and clients report while the run is in progress. All are looked for again at its end.
+//! Finds the violations that nodes and clients report while the run is in progress. The logs are scanned
+//! again at its end.
 
 use std::collections::BTreeMap;
 
@@ -16,21 +17,22 @@ pub(crate) struct LogScans(BTreeMap<usize, Scan>);
 
 #[derive(Clone, Copy, Default)]
 struct Scan {
-    /// See `Followed::suspicions`.
-    suspicions: u64,
+    /// The value of `TrackedState::suspect_polls` at that scan.
+    suspect_polls: u64,
     log_bytes: u64,
-    /// Whether it has left some lines to the next scan.
+    /// Whether some lines were too recent to classify, and need another scan.
     is_partial: bool,
 }
 
 impl Cluster {
-    /// Returns the failures that are new, and certain by now. What cannot be read is left to the end of the run, which reports the error.
-    pub(crate) async fn reported_failures(&self, scans: &mut LogScans) -> Vec<Observation> {
+    /// Returns the violations that are new, and certain by now. What cannot be read is left to the end of the
+    /// run, which reports the error.
+    pub(crate) async fn reported_violations(&self, scans: &mut LogScans) -> Vec<Observation> {
         let mut found = Vec::new();
-        for (node, followed) in self.with_watcher(Watcher::followed).into_iter().enumerate() {
+        for (node, tracked) in self.with_watcher(Watcher::tracked).into_iter().enumerate() {
             let last = *scans.0.entry(node).or_default();
-            let suspicions = followed.suspicions;
-            if suspicions == last.suspicions && !last.is_partial {
+            let suspect_polls = tracked.suspect_polls;
+            if suspect_polls == last.suspect_polls && !last.is_partial {
                 continue;
             }
             let (patterns, protocol) = (self.system.description.logs.clone(), self.system.protocol.clone());
@@ -39,21 +41,24 @@ impl Cluster {
             let scanned = self.blocking(move |processes| {
                 let (name, mut log) = (processes.nodes[node].host.name(), processes.log(node)?);
                 log.truncate(log.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1));
-                // A panic counts only if its process lives on. One in a new line may still become a crash.
+                // A panic is reported here only if its process survives it. Skip the newest lines, whose
+                // process may be about to crash.
                 let certain_bytes =
                     if has_failpoints || may_yet_crash(processes, node)? { 0 } else { last.log_bytes };
                 let mut crashes = processes.logs_of_crashes(node)?;
                 crashes.push(certain_bytes..u64::MAX);
                 let circumstances = Circumstances { crashes, has_disk_faults, had_disk_errors: true };
-                let mut failures = patterns.scan(name, &log, &circumstances, |line| followed.age_ms(line))?;
-                failures.extend(protocol.iter().flat_map(|protocol| protocol.findings(name, &log)));
-                Ok((failures, log.len() as u64))
+                let mut violations =
+                    patterns.scan(name, &log, &circumstances, |line| tracked.age_ms(line))?;
+                violations.extend(protocol.iter().flat_map(|protocol| protocol.scan_log(name, &log)));
+                Ok((violations, log.len() as u64))
             });
-            if let Ok((failures, log_bytes)) = scanned.await {
-                found.extend(failures);
-                scans
-                    .0
-                    .insert(node, Scan { suspicions, log_bytes, is_partial: suspicions > last.suspicions });
+            if let Ok((violations, log_bytes)) = scanned.await {
+                found.extend(violations);
+                scans.0.insert(
+                    node,
+                    Scan { suspect_polls, log_bytes, is_partial: suspect_polls > last.suspect_polls },
+                );
             }
         }
         found.extend(self.assertions_of_clients().into_iter().flatten());
@@ -62,7 +67,8 @@ impl Cluster {
     }
 }
 
-/// Returns whether a node's process may be on its way to an exit that would explain an old line of its log.
+/// Returns whether a node's process may be about to exit, so that even an old panic in its log could belong
+/// to a crash.
 fn may_yet_crash(processes: &Processes, node: usize) -> Result<bool> {
     let Some(daemon) = processes.live_daemon(node)? else { return Ok(true) };
     Ok(processes.nodes[node].spec.may_exit

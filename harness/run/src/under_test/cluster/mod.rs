@@ -34,7 +34,7 @@ use clients::clients_of;
 
 pub(crate) use self::clients::python_directory;
 pub(super) use commands::CommandLine;
-pub(crate) use executions::{Executed, Execution, Place, is_pytest, starts_tests_of_node};
+pub(crate) use executions::{CommandDirectory, Executed, Execution, is_pytest, starts_tests_of_node};
 pub(super) use health::CHECK_TIMEOUT;
 pub use health::{ClusterSignals, Readiness};
 pub(crate) use logs::LogScans;
@@ -42,8 +42,8 @@ pub(crate) use traffic::Replies;
 
 /// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.
 ///
-/// An unexpected exit of a node is treated as a bug in the system, unless the exit code or signal indicates a problem with the
-/// environment.
+/// An unexpected exit of a node is treated as a bug in the system, unless the exit code or signal indicates
+/// that the environment is to blame.
 pub struct Cluster {
     pub(crate) system: System,
     pub(super) processes: Arc<Processes>,

@@ -1,6 +1,7 @@
 //! Compares the replicas of any system after the faults, by the description's `digest` command.
 //!
-//! Such a system names no log index at which to compare. But once the clients have stopped, its replicas must come to rest in the same state.
+//! Such a system names no log index at which to compare. But once the clients have stopped, its replicas must
+//! converge to the same state.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +13,11 @@ use labrys_sanitize::secrets;
 use super::Cluster;
 use crate::under_test::Observation;
 
-/// The shortest pause between two rounds of commands. It grows with the wait.
+/// The minimum pause between two rounds of `digest` commands. The pause grows with the wait, because each
+/// round starts a process on every node.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Longer outputs are replaced by their checksums.
+/// Longer outputs are replaced by their checksums, so that a digest fits on a line of a message.
 const QUOTED_BYTES: usize = 80;
 
 /// The name of the check that says why replicas could not be compared.
@@ -38,8 +40,9 @@ impl Cluster {
         Ok(first)
     }
 
-    /// Waits until the nodes of each group print the same digest, for at most `timeout` each. Returns the last digests, or else why they
-    /// show nothing. `first` are the [digests before the run](Cluster::first_digests). If the workload `leaves_data`, they must have changed.
+    /// Waits until the nodes of each group print the same digest, for at most `timeout` each. Returns the
+    /// last digests, or else why they are inconclusive. `first` are the [digests before the
+    /// run](Cluster::first_digests). If the workload `leaves_data`, they must have changed.
     pub(crate) async fn compare_replicas(
         &self,
         first: &[String],
@@ -57,7 +60,7 @@ impl Cluster {
                             format!("{why}. Let it print the data that the clients write, or remove it");
                         found.push(Observation::finding(CHECK, Validity::Unknown, &why));
                     } else {
-                        // The data may be gone by now, as that of a queue or a lease.
+                        // This is normal if the workload removes its data, as with queues and leases.
                         warnings.push(why.to_owned());
                     }
                 }
@@ -74,7 +77,8 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Digests that differ count only if none has changed in the second half of the time: a replica that moves may still catch up.
+    /// Polls the digests until they agree or `timeout` expires. A difference counts only if no digest changed
+    /// in the second half of the wait, because a replica that is still changing may catch up.
     async fn digests_at_rest(
         &self,
         nodes: &[usize],

@@ -6,23 +6,24 @@ use labrys_testbed::process::lock;
 
 use super::Cluster;
 
-/// How often a step that is still in progress is reported.
+/// How often a step that is still in progress is reported. Often enough to show that Labrys is not stuck,
+/// while a quick start prints nothing.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 /// A step in progress, which ends when this is dropped.
-pub(in crate::under_test) struct Step<'a>(&'a Cluster);
+pub(in crate::under_test) struct ProgressGuard<'a>(&'a Cluster);
 
-impl Drop for Step<'_> {
+impl Drop for ProgressGuard<'_> {
     fn drop(&mut self) {
         *lock(&self.0.step) = None;
     }
 }
 
 impl Cluster {
-    /// `what` completes the sentence "Labrys is still …".
-    pub(in crate::under_test) fn begin_step(&self, what: String) -> Step<'_> {
+    /// Marks a step of the set-up as in progress. `what` completes the sentence "Labrys is still …".
+    pub(in crate::under_test) fn begin_step(&self, what: String) -> ProgressGuard<'_> {
         *lock(&self.step) = Some((labrys_sanitize::secrets::mask(&what), Instant::now()));
-        Step(self)
+        ProgressGuard(self)
     }
 
     /// Runs `work`, and meanwhile passes a line to `report` every few seconds if a step of the set-up is slow.

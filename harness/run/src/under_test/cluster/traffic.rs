@@ -1,4 +1,5 @@
-//! Who talks to whom, and about what.
+//! Observes network traffic: which nodes are connected, which messages they send, and whether they reply to
+//! clients.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,7 +16,8 @@ use super::Cluster;
 /// The file in a node's directory that lists the kinds of messages that it has sent.
 const MESSAGES: &str = "messages.txt";
 
-/// Notices data that the nodes send to the clients' machine. The harness asks its own questions from another address.
+/// Detects data that the nodes send to the clients' machine. Health checks do not count, because they come
+/// from another address.
 pub(crate) enum Replies {
     Simulated { bytes_before: i64 },
     Real(Tap),
@@ -61,7 +63,7 @@ impl Cluster {
         links
     }
 
-    /// Makes the supervisor list the kinds of messages that each node sends to other roles.
+    /// Makes the simulator list the kinds of messages that each node sends to other roles.
     pub(crate) fn log_messages(&self) -> Result<()> {
         request(&Request::Role { address: HARNESS_ADDRESS, role: CLIENTS.to_owned(), log: None })?;
         for (node, member) in self.processes.nodes.iter().zip(&self.members) {
@@ -74,7 +76,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns that list for the named node, oldest first. A kind that is still in use appears repeatedly.
+    /// Returns the kinds of messages that the named node has sent, oldest first. A kind that is still in use
+    /// appears repeatedly.
     pub(crate) fn messages(&self, name: &str) -> Vec<String> {
         let node = self.processes.nodes.iter().find(|node| node.host.name() == name);
         let list = node.and_then(|node| std::fs::read_to_string(node.directory.join(MESSAGES)).ok());

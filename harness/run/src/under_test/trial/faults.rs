@@ -1,4 +1,4 @@
-//! The steps of a trial that kill and isolate nodes.
+//! The steps of `labrys system check` that kill and isolate nodes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,15 +11,20 @@ use super::{StepResult, TIMEOUT, Trial, describe_outcome, fails, limited, works}
 use crate::swarm::tables::FAILOVER_TIME;
 use crate::under_test::wait_until_recovered;
 
-/// Least time that the majority gets to resume service after one node is partitioned.
+/// Minimum time that the majority gets to resume service after one node is partitioned: ten times the default
+/// failover time.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Least timeout of an operation while a failover is measured. It limits the precision.
+/// Minimum timeout of an operation while a failover is measured. A shorter one measures more precisely, but
+/// may expire on a healthy node.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// The pause between two attempts. It is well below `PROBE_TIMEOUT`, so it adds little to a measured
+/// failover.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// By how much a failover may exceed the description's `failover-time`. Faults last up to ten times as long as that.
+/// The factor by which a measured failover may exceed the description's `failover-time`. Faults last up to
+/// ten times `failover-time`, so the longer ones still outlast such a failover.
 const TOLERATED_FACTOR: u32 = 3;
 
 /// The value that is written before a kill.
@@ -49,7 +54,8 @@ impl Trial<'_> {
         }
     }
 
-    /// A system need not promise to survive this, so nothing here fails the trial.
+    /// Kills and restarts all nodes. A system need not promise to survive this, so data loss is only a
+    /// warning.
     pub(super) async fn kill_all_nodes(&mut self) -> StepResult {
         const ADVICE: &str = "Default runs kill all nodes. If the system need not survive that, choose the faults with `defaults.nemesis`";
         let key = self.write_before_kill().await?;

@@ -17,7 +17,7 @@ use self::proxy::Proxy;
 use super::{Cluster, set_up_and_start};
 use crate::workload::Source;
 
-/// Time for an operation that is not expected to succeed.
+/// Time for an operation that is not expected to succeed. Short, because a step may wait for all of it.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time for an operation that should succeed. Its client's program may have to start.
@@ -27,7 +27,7 @@ const UNTESTED: &str = "not tested: no request went over TCP to the `port` of a 
 
 /// The result of a step.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum Finding {
+pub enum StepStatus {
     /// The step passed, with what was observed.
     Works(String),
     /// The step passed, but tests will find fewer bugs than they could. Says what to change.
@@ -39,9 +39,9 @@ pub enum Finding {
 /// A step and its result.
 #[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct TrialStep {
     pub what: &'static str,
-    pub finding: Finding,
+    pub status: StepStatus,
 }
 
 /// A trial of a system on fresh nodes.
@@ -60,18 +60,18 @@ pub struct Trial<'a> {
     client_start: Duration,
 }
 
-type StepResult = Result<Finding>;
+type StepResult = Result<StepStatus>;
 
 fn works(what: impl Into<String>) -> StepResult {
-    Ok(Finding::Works(what.into()))
+    Ok(StepStatus::Works(what.into()))
 }
 
 fn limited(what: impl Into<String>) -> StepResult {
-    Ok(Finding::Limited(what.into()))
+    Ok(StepStatus::Limited(what.into()))
 }
 
 fn fails(what: impl Into<String>) -> StepResult {
-    Ok(Finding::Fails(what.into()))
+    Ok(StepStatus::Fails(what.into()))
 }
 
 impl<'a> Trial<'a> {
@@ -96,13 +96,14 @@ impl<'a> Trial<'a> {
     }
 
     /// Runs the steps and reports each one, stopping at the first failure. Returns whether none failed.
-    pub async fn run(mut self, mut report: impl FnMut(&Step)) -> bool {
+    pub async fn run(mut self, mut report: impl FnMut(&TrialStep)) -> bool {
         macro_rules! step {
             ($what:literal, $step:ident) => {
-                let finding = self.$step().await.unwrap_or_else(|error| Finding::Fails(format!("{error:#}")));
-                let step = Step { what: $what, finding };
+                let status =
+                    self.$step().await.unwrap_or_else(|error| StepStatus::Fails(format!("{error:#}")));
+                let step = TrialStep { what: $what, status };
                 report(&step);
-                if matches!(step.finding, Finding::Fails(_)) {
+                if matches!(step.status, StepStatus::Fails(_)) {
                     return false;
                 }
             };

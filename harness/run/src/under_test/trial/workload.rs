@@ -1,5 +1,5 @@
-//! The steps of a trial that work for any workload. They do not know what an operation means, so they check less than the steps that
-//! are specific to registers.
+//! The steps of `labrys system check` that work for any workload. They do not know what an operation means,
+//! so they check less than the steps that are specific to registers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use super::{StepResult, Trial, UNTESTED, WARM_UP_TIMEOUT, fails, limited, works}
 use crate::interpreter::{Components, Interpreter, InterpreterConfig, MemorySink, NoNemesis, Stop};
 use crate::workload::{Generators, after, ensure_healthy};
 
+/// The limits of the sample. A larger one is likelier to include each function of the workload, but keeps the
+/// user waiting.
 const OPERATIONS: u64 = 200;
 const TIME_LIMIT_MS: u64 = 5_000;
 

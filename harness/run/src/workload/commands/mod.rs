@@ -26,14 +26,17 @@ use super::judgement::{KEEP_THE_DATA, NO_REPLIES, NO_TESTS};
 use super::template::{Command, Kind, templates};
 use crate::config::{NO_SYSTEM, Sweep, TestConfig, invalid};
 use crate::run_directory::RunDirectory;
-use crate::under_test::{Cluster, Place, Replies};
+use crate::under_test::{Cluster, CommandDirectory, Replies};
 
-/// For so many failover times, background work can go on after the tests have ended. It covers a worker's restart, and a first retry.
+/// How long to wait for background work after the tests end, in multiples of the failover time. It covers a
+/// worker's restart and a first retry.
 const SETTLING_FAILOVERS: u32 = 3;
 
+/// How often to check for a reply or a fired fault. A shorter interval times faults more precisely, but each
+/// poll costs real time in the simulator.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Commands start in bursts of about so many, so that even short ones overlap.
+/// The mean number of commands that start together, so that even short ones overlap.
 const BURST: u32 = 3;
 
 pub(crate) struct Commands {
@@ -43,10 +46,10 @@ pub(crate) struct Commands {
     /// The command of `--finally`, if there is one.
     check: Option<Command>,
     executor: Executor,
-    /// Whether more executions would add nothing, because one was cut off.
+    /// Whether an execution has timed out, which makes further ones pointless.
     is_over: AtomicBool,
-    /// Whether a point of a sweep has had its fault, but not its judgement.
-    awaits_judgement: AtomicBool,
+    /// Whether a sweep has injected a fault and not yet checked the system afterwards.
+    awaits_check: AtomicBool,
     /// Whether the tests have run again after the last check.
     has_unchecked_work: AtomicBool,
 }
@@ -57,19 +60,21 @@ impl Commands {
         let path = std::path::absolute(&config.command[0])
             .map_err(|_| invalid("command", "it is empty. Name a program".to_owned()))?;
         let is_alone = config.system == NO_SYSTEM;
-        // Only the threads of nodes have slow points.
+        // Run on a node, because the simulator stalls only the threads of nodes.
         let node = is_alone.then_some(0);
         if is_alone && config.capabilities().replays {
             request(&Request::SlowFromTheStart)?;
-            // A place is likelier to stall the longer no thread has been there.
+            // Let virtual time pass: the longer no thread has reached a code location, the likelier the
+            // simulator is to stall there.
             std::thread::sleep(Duration::from_secs(1));
         }
-        let mut places = cluster.places_in_images(&path)?;
+        let mut places = cluster.directories_in_images(&path)?;
         if places.is_empty() && path.is_dir() {
-            places.push(Place { node, content: path.clone(), path });
+            places.push(CommandDirectory { node, content: path.clone(), path });
         }
         let (commands, working_directory) = if places.is_empty() || config.command.len() > 1 {
-            // The commands of a template may wait for one that has not been started yet.
+            // Detect deadlocks only for a single command. In a template, a command may wait for one that has
+            // not started yet.
             if is_alone && config.capabilities().replays {
                 request(&Request::WatchForDeadlock)?;
             }
@@ -107,7 +112,7 @@ impl Commands {
             check,
             executor: Executor::new(config, cluster, working_directory),
             is_over: AtomicBool::new(false),
-            awaits_judgement: AtomicBool::new(false),
+            awaits_check: AtomicBool::new(false),
             has_unchecked_work: AtomicBool::new(false),
         }))
     }
@@ -144,10 +149,10 @@ impl Commands {
         Ok(self.executor.run(&first, CommandPhase::First, 0, self.config.time_limit).await?.has_passed())
     }
 
-    /// Runs the tests without faults. One that cannot be repeated would otherwise seem to fail because of a fault. Returns whether the
-    /// run can go on, which it does beside failures that have a name: those may be known.
+    /// Runs the tests twice without faults, so that a test that cannot be repeated is not blamed on a fault.
+    /// Returns whether the run can go on. It can if only named tests fail, because those may have waivers.
     async fn run_twice(&self, plain: &Command, journals: [PathBuf; 2]) -> Result<bool> {
-        let is_final = |ended: &Ended| ended.is_cut_off || ended.has_bare_exit_code();
+        let is_final = |ended: &Ended| ended.has_timed_out || ended.has_bare_exit_code();
         let mut counts = Vec::new();
         for (phase, journal) in [CommandPhase::First, CommandPhase::Repeated].into_iter().zip(journals) {
             self.log_messages_in(Some(journal))?;
@@ -159,20 +164,21 @@ impl Commands {
             }
             self.log_messages_in(None)?;
             let Some(check) = &self.check else { continue };
-            let checked = self.executor.run_patiently(check, CommandPhase::First, 0).await?;
+            let checked = self.executor.run_with_retries(check, CommandPhase::First, 0).await?;
             if is_final(&checked) {
                 return Ok(false);
             }
             counts.push(checked.judgement.examined);
         }
-        // It would otherwise be content with the rows of a migration, or with those of the last test.
+        // The count must grow. Otherwise `--finally` may be seeing only the rows of a migration, or those of
+        // the last test.
         if let (Some(check), [Some(first), Some(second)]) = (&self.check, &counts[..])
             && second <= first
         {
             let how = format!(
                 "has examined {first} records, and {second} after the tests had run again, so it does not see what they do. {KEEP_THE_DATA}"
             );
-            self.executor.record_doubt(check.name.clone(), CommandPhase::First, how)?;
+            self.executor.record_undecided(check.name.clone(), CommandPhase::First, how)?;
         }
         Ok(true)
     }
@@ -208,7 +214,8 @@ impl Commands {
         while let Some(command) = choices.choose(&mut rng)
             && Instant::now() < deadline
         {
-            // The replies to this one could not be told from those to the drivers.
+            // Hold back `anytime_` commands until a driver has had a reply, because their traffic cannot be
+            // distinguished.
             if command.kind == Kind::Anytime && has_drivers && is_still_awaited(&mut awaited)? {
                 sleep(POLL_INTERVAL).await;
                 continue;
@@ -237,10 +244,10 @@ impl Commands {
         } else {
             return Ok(());
         };
-        self.executor.record_doubt(self.config.command.join(" "), CommandPhase::Main, doubt.to_owned())
+        self.executor.record_undecided(self.config.command.join(" "), CommandPhase::Main, doubt.to_owned())
     }
 
-    /// Returns whether the command is a driver that may have run a test.
+    /// Runs a command during the faults. Returns whether it is a driver that may have run a test.
     async fn run_under_faults(
         self: Arc<Self>,
         command: Command,
@@ -252,11 +259,13 @@ impl Commands {
             .executor
             .run(&command, self.phase_under_faults(&command), turn, deadline - Instant::now())
             .await?;
-        self.is_over.fetch_or(ended.is_cut_off, Ordering::Relaxed);
+        self.is_over.fetch_or(ended.has_timed_out, Ordering::Relaxed);
         Ok(command.kind != Kind::Anytime && !ended.judgement.has_no_tests)
     }
 
-    /// A template's commands are written for faults, and nothing would show that they work again.
+    /// Returns the phase of a command that runs during the faults. With `--finally`, a plain command may fail
+    /// there. A template's commands may not: they are written for faults, and do not run again after the
+    /// recovery.
     fn phase_under_faults(&self, command: &Command) -> CommandPhase {
         if self.check.is_some() && command.kind == Kind::Plain {
             CommandPhase::Driving
@@ -267,8 +276,8 @@ impl Commands {
 
     /// Runs the commands that follow the recovery, one after another.
     pub async fn finish(&self) -> Result<()> {
-        // A sweep has judged each of its points, unless the system was slow to recover from the last.
-        if self.config.sweep == Sweep::OFF || self.awaits_judgement.load(Ordering::Relaxed) {
+        // A sweep has already checked the system after each point, unless the last recovery timed out.
+        if self.config.sweep == Sweep::OFF || self.awaits_check.load(Ordering::Relaxed) {
             self.judge(0).await?;
         }
         // A fault may have left the system in a state that harms only the work that follows it.
@@ -276,12 +285,12 @@ impl Commands {
             && self.has_unchecked_work.load(Ordering::Relaxed)
         {
             sleep(self.settling_time()).await;
-            self.executor.run_patiently(check, CommandPhase::Final, 0).await?;
+            self.executor.run_with_retries(check, CommandPhase::Final, 0).await?;
         }
         Ok(())
     }
 
-    /// Runs the commands that judge a system which has recovered. Returns whether they have passed.
+    /// Runs the commands that check a system which has recovered. Returns whether they have passed.
     async fn judge(&self, turn: usize) -> Result<bool> {
         if self.check.is_some() || self.config.sweep != Sweep::OFF {
             sleep(self.settling_time()).await;
@@ -299,7 +308,7 @@ impl Commands {
                 continue;
             }
             let ended = if self.check.is_some() && matches!(command.kind, Kind::Check | Kind::Plain) {
-                self.executor.run_patiently(command, CommandPhase::Final, turn).await?
+                self.executor.run_with_retries(command, CommandPhase::Final, turn).await?
             } else {
                 self.executor.run(command, CommandPhase::Final, turn, self.config.time_limit).await?
             };

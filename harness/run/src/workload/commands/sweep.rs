@@ -1,4 +1,5 @@
-//! One run's part of a sweep: for each point, an execution with one fault, a recovery, and the judgement.
+//! One run's part of a sweep. For each point, it runs the tests with one fault, waits for recovery, and
+//! checks the system.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -28,7 +29,8 @@ impl Commands {
         Ok(())
     }
 
-    /// Tries `faults` in turn. Stops after one that does harm, since that would be blamed on the others too.
+    /// Tries `faults` in turn. Stops after the first that makes a command fail, because its damage would be
+    /// blamed on the later ones too.
     pub async fn sweep(
         &self,
         faults: &[Scheduled],
@@ -36,16 +38,16 @@ impl Commands {
         history: &dyn EventSink,
     ) -> Result<()> {
         for (turn, fault) in faults.iter().enumerate() {
-            self.awaits_judgement.store(true, Ordering::Relaxed);
+            self.awaits_check.store(true, Ordering::Relaxed);
             let ended = self.run_with(fault, turn, nemesis, history).await?;
-            self.is_over.fetch_or(ended.is_cut_off, Ordering::Relaxed);
+            self.is_over.fetch_or(ended.has_timed_out, Ordering::Relaxed);
             match wait_until_recovered(&self.cluster, self.config.recovery_timeout).await {
                 // The final wait for the recovery reports that.
                 Err(error) if error.is::<Unhealthy>() => break,
                 recovered => recovered?,
             }
-            self.awaits_judgement.store(false, Ordering::Relaxed);
-            let has_withstood = ended.has_passed() || self.check.is_some() && !ended.is_cut_off;
+            self.awaits_check.store(false, Ordering::Relaxed);
+            let has_withstood = ended.has_passed() || self.check.is_some() && !ended.has_timed_out;
             if !self.judge(turn).await? || !has_withstood {
                 break;
             }
@@ -77,7 +79,7 @@ impl Commands {
             ended
         };
         let undoing = async {
-            // The message may be one of a periodic job.
+            // Keep waiting after the tests end, because a periodic job may send the message.
             let may_still_fire =
                 || ended_at.get().is_none_or(|at| at.elapsed() < self.config.recovery_timeout);
             while !self.cluster.has_fired(fault) && may_still_fire() {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use labrys_host::ProcessIdentity;
 use labrys_nemesis::{FaultReport, Request};
 
-use super::protocol::{AgentSetup, HostWork, MAXIMUM_LINE_BYTES, Response, ToAgent, Work, line};
+use super::protocol::{AgentSetup, HostWork, MAX_LINE_BYTES, Response, ToAgent, Work, line};
 use super::watchdog::Watchdog;
 use crate::process::lock;
 
@@ -60,7 +60,7 @@ impl Default for Timing {
             heartbeat_interval: Duration::from_secs(2),
             idle_timeout: Duration::from_secs(5),
             connect_timeout: CONNECT_TIMEOUT,
-            max_line_bytes: MAXIMUM_LINE_BYTES,
+            max_line_bytes: MAX_LINE_BYTES,
         }
     }
 }
@@ -97,9 +97,9 @@ struct State {
     /// Why the connection was closed permanently.
     closed: Option<String>,
     lost: u64,
-    /// The boot of the machine, according to its agent.
+    /// The machine's boot ID, as its agent reported it.
     boot: Option<String>,
-    absences: Vec<Absence>,
+    outages: Vec<MachineOutage>,
     /// When reboots were requested.
     reboots: Vec<Instant>,
 }
@@ -110,9 +110,9 @@ impl State {
     }
 }
 
-/// A time in which a machine was out of reach or out of order, although no fault had asked for that.
+/// An outage of a machine that no fault caused.
 #[derive(Clone, Debug)]
-pub struct Absence {
+pub struct MachineOutage {
     /// The machine's node.
     pub node: String,
     /// When it was last known to work.
@@ -189,16 +189,17 @@ impl AgentConnection {
     }
 
     /// Returns whether a broken tunnel is due to a reboot that was requested of this machine.
-    pub(crate) fn was_rebooted_at(&self, absence: &Absence) -> bool {
-        /// ssh notices a break within six seconds, so its time is no more exact.
+    pub(crate) fn was_rebooted_at(&self, outage: &MachineOutage) -> bool {
+        /// ssh takes up to six seconds to notice a broken connection, so the time of the break is uncertain
+        /// by that much.
         const TOLERANCE: Duration = Duration::from_secs(7);
-        let is_near = |&at: &Instant| at.max(absence.since) - at.min(absence.since) < TOLERANCE;
-        absence.node == self.shared.setup.node && lock(&self.shared.state).reboots.iter().any(is_near)
+        let is_near = |&at: &Instant| at.max(outage.since) - at.min(outage.since) < TOLERANCE;
+        outage.node == self.shared.setup.node && lock(&self.shared.state).reboots.iter().any(is_near)
     }
 
-    /// Returns the absences so far, in order.
-    pub fn absences(&self) -> Vec<Absence> {
-        lock(&self.shared.state).absences.clone()
+    /// Returns the machine's unplanned outages so far, in order.
+    pub fn outages(&self) -> Vec<MachineOutage> {
+        lock(&self.shared.state).outages.clone()
     }
 
     /// Returns the request that restarts the machine, and is answered when it is back.

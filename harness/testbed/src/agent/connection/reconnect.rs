@@ -6,15 +6,17 @@ use std::time::{Duration, Instant};
 
 use super::super::protocol::{ActivityReader, FromAgent, Response, ToAgent, line, read_line};
 use super::super::watchdog::Watchdog;
-use super::{Absence, CallError, Channel, ConnectError, Shared};
+use super::{CallError, Channel, ConnectError, MachineOutage, Shared};
 use crate::process::lock;
 
+/// Minimum pause between attempts to reconnect. Many fit into the agent's heartbeat timeout.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Time for a machine to come back from a reboot. Requests wait a minute longer.
 const REBOOT_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// An agent that gives up may have noticed the cause this much later than its node.
+/// An outage that an agent reports is backdated by this much, because the node may have been affected before
+/// the agent noticed.
 const NOTICE_TIME: Duration = Duration::from_secs(2);
 
 pub(super) type Reader = BufReader<Box<dyn Read + Send>>;
@@ -119,7 +121,7 @@ impl Shared {
             self.read_all(&mut reader);
             let since = self.drop_connection();
             if !lock(&self.state).is_rebooting() {
-                self.record_absence(
+                self.record_outage(
                     since,
                     format!("{}: the connection to the agent was lost", self.setup.node),
                     false,
@@ -127,7 +129,7 @@ impl Shared {
             }
             match self.reconnect() {
                 Ok(next) => reader = next,
-                Err(error) => return self.record_absence(since, error.reason, true),
+                Err(error) => return self.record_outage(since, error.reason, true),
             }
             tracing::info!(node = self.setup.node, "reconnected to the agent");
         }
@@ -158,14 +160,14 @@ impl Shared {
         }
     }
 
-    /// Records an absence, unless the connection was closed on purpose. A final one closes it.
-    fn record_absence(&self, since: Instant, reason: String, is_final: bool) {
+    /// Records an outage, unless the connection was closed on purpose. If `is_final`, closes the connection.
+    fn record_outage(&self, since: Instant, reason: String, is_final: bool) {
         let mut state = lock(&self.state);
         if state.closed.is_some() {
             return;
         }
         tracing::warn!("{reason}");
-        state.absences.push(Absence {
+        state.outages.push(MachineOutage {
             node: self.setup.node.clone(),
             since,
             reason: reason.clone(),
@@ -201,9 +203,9 @@ impl Shared {
                 }
                 Ok(None) | Err(_) => return,
             };
-            // A connection survives an outage that is long enough to fail operations.
+            // Late heartbeats count as an outage: it can fail operations without breaking the connection.
             if since.elapsed() > self.timing.heartbeat_interval * 3 / 2 {
-                self.record_absence(
+                self.record_outage(
                     since,
                     format!(
                         "{}: the machine did not answer for {} s",
@@ -216,7 +218,7 @@ impl Shared {
             match serde_json::from_str(&text) {
                 Ok(FromAgent::Response { id, answer }) => self.record_response(id, answer),
                 Ok(FromAgent::Refused { reason }) => {
-                    return self.record_absence(
+                    return self.record_outage(
                         Instant::now() - NOTICE_TIME,
                         format!("{}: {reason}", self.setup.node),
                         true,

@@ -28,13 +28,14 @@ use super::gate::Gate;
 use super::link::{Link, WRITE_TIMEOUT};
 use super::machine::{hosts, json, local_host, on_machine};
 use super::protocol::{
-    ActivityReader, AgentSetup, CleanupReport, FromAgent, HostFailure, HostWork, MAXIMUM_LINE_BYTES,
+    ActivityReader, AgentSetup, CleanupReport, FromAgent, HostFailure, HostWork, MAX_LINE_BYTES,
     PreflightWork, Response, ToAgent, Work, line, read_line,
 };
 use super::{EXIT_REASON, HEARTBEAT_TIMEOUT_MS, IDENTITY, JOURNAL, boot, cleanup};
 use crate::process::{self, lock};
 use crate::{LocalHost, sockets};
 
+/// How often the heartbeat timeout is checked. It only needs to be small compared with that timeout.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time allowed for a new connection's first message.
@@ -59,7 +60,8 @@ pub fn serve(listener: &UnixListener, programs: Programs) -> Result<()> {
     accepted
 }
 
-/// After a reboot, a machine that is still starting its services can stall connections. Its node is down, so waiting does no harm.
+/// Grace period after a reboot, because a machine that is still starting its services can stall connections.
+/// Its node is down, so waiting does no harm.
 const BOOT_TIME: Duration = Duration::from_secs(60);
 
 /// State that exists after the handshake.
@@ -71,7 +73,7 @@ struct Session {
     /// Faults that a killed predecessor left behind, and that this agent undid.
     undone: Vec<FaultReport>,
     boot: String,
-    /// Until then, the agent outlasts any silence.
+    /// The heartbeat timeout is suspended until this time.
     busy_until: Instant,
     greeters: Mutex<Vec<Greeter>>,
     watch: Mutex<Option<Watch>>,
@@ -338,17 +340,17 @@ impl Agent {
         {
             host.adopt(orphan);
         }
-        // After a restart that nobody has asked for, the run is over, and the node's disk may be gone.
-        let is_surprise =
+        // After an unrequested reboot the run is over, and the node's disk may be gone.
+        let is_unplanned =
             has_restarted && engine.active().all(|fault| fault.resolved.family() != Family::Reboot);
-        if is_surprise && !host.has_external_process() {
+        if is_unplanned && !host.has_external_process() {
             engine.shut_down_nodes();
         }
         Ok(Session {
             undone: engine.undo_inherited(),
             boot: boot::current()?,
             busy_until: Instant::now()
-                + if has_restarted && !is_surprise { BOOT_TIME } else { Duration::ZERO },
+                + if has_restarted && !is_unplanned { BOOT_TIME } else { Duration::ZERO },
             greeters: Mutex::default(),
             watch: Mutex::new(host.has_external_process().then(|| Watch::start(host.clone()))),
             engine: SharedEngine::new(engine),
@@ -461,7 +463,7 @@ const SHUTTING_DOWN: &str =
 
 /// Reads the next message. Returns `None` at end of input or on a malformed line.
 fn next(reader: &mut impl BufRead) -> Option<ToAgent> {
-    let text = read_line(reader, MAXIMUM_LINE_BYTES)
+    let text = read_line(reader, MAX_LINE_BYTES)
         .inspect_err(|error| tracing::warn!(%error, "cannot read a message"));
     serde_json::from_str(&text.ok()??).inspect_err(|error| tracing::warn!(%error, "malformed message")).ok()
 }

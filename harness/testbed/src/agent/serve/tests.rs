@@ -56,7 +56,7 @@ fn send(mut stream: &UnixStream, what: &ToAgent) {
 }
 
 fn receive(stream: &mut BufReader<UnixStream>) -> FromAgent {
-    let text = read_line(stream, MAXIMUM_LINE_BYTES).expect("read").expect("connection open");
+    let text = read_line(stream, MAX_LINE_BYTES).expect("read").expect("connection open");
     serde_json::from_str(&text).expect("valid message")
 }
 
@@ -259,7 +259,7 @@ fn an_overlong_line_closes_the_connection() {
             Ok(length) => written += length as u64,
             Err(error) => break error,
         }
-        assert!(written < 3 * MAXIMUM_LINE_BYTES, "the line limit is not enforced");
+        assert!(written < 3 * MAX_LINE_BYTES, "the line limit is not enforced");
     };
     assert!(matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{error}");
     handler.join().expect("no panic");

@@ -1,9 +1,10 @@
-//! Lets clients reach machines that ssh reaches through a jump host.
+//! Lets clients connect to machines behind an ssh jump host.
 //!
-//! A client can be any program, and may learn addresses from the cluster, as with a redirect or Redis Sentinel. Forwarded ports would not do
-//! for that. So each `connect` of this process and its children is intercepted, which needs neither root nor namespaces. One to such a
-//! machine is first made through [ssh](proxy). If that fails, so does the call, and the client knows that it has sent nothing. Otherwise its
-//! socket is connected to a relay on loopback.
+//! Port forwarding is not enough, because a client can be any program, and may learn addresses from the
+//! cluster, as with a redirect or Redis Sentinel. Instead, every `connect` of this process and its children
+//! is intercepted, which needs neither root nor namespaces. A connection to such a machine is first opened
+//! through [ssh](proxy). If that fails, so does the call, and the client knows that it has sent nothing.
+//! Otherwise the client's socket is connected to a relay on loopback.
 
 mod proxy;
 
@@ -24,7 +25,7 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 
 use self::proxy::{Route, routes};
 use super::Inventory;
-use crate::agent::Absence;
+use crate::agent::MachineOutage;
 use crate::process::lock;
 
 /// The tunnel to each machine. Like the interception, it lasts as long as the process.
@@ -37,19 +38,19 @@ pub(super) fn may_end_on(machine: IpAddr) -> Option<bool> {
         .map(|tunnel| tunnel.chosen.get().is_none_or(|it| it + 1 == tunnel.routes.len()))
 }
 
-/// Returns an absence for each time that the tunnel to a machine has broken.
-pub fn broken_tunnels() -> Vec<Absence> {
-    let mut absences = Vec::new();
+/// Returns an outage for each time that a tunnel broke.
+pub fn broken_tunnels() -> Vec<MachineOutage> {
+    let mut outages = Vec::new();
     for tunnel in lock(&TUNNELS).values() {
         let Some(&chosen) = tunnel.chosen.get() else { continue };
-        absences.extend(lock(&tunnel.routes[chosen].breaks).iter().map(|&since| Absence {
+        outages.extend(lock(&tunnel.routes[chosen].breaks).iter().map(|&since| MachineOutage {
             since,
             node: tunnel.node.clone(),
             reason: format!("{}: the clients' tunnel through the jump host broke", tunnel.node),
             is_final: false,
         }));
     }
-    absences
+    outages
 }
 
 /// Sends the TCP connections to machines behind jump hosts through ssh. That applies to this thread, and to the threads and programs that it
@@ -103,9 +104,10 @@ impl Relay {
         response
     }
 
-    /// Returns `false` if the call is none of our business.
+    /// Handles an intercepted `connect`. Returns `false` if it needs no tunnel.
     fn connect(&self, call: &libc::seccomp_notif) -> io::Result<bool> {
-        // Letting an unknown call pass could reach whoever has the private address here.
+        // Fail the call if its address cannot be read. Letting it through could reach an unrelated local
+        // machine with the same private address.
         let memory = File::open(format!("/proc/{}/mem", call.pid)).inspect_err(
             |error| tracing::warn!(%error, "a jump host needs the right to trace process {}", call.pid),
         )?;
@@ -160,12 +162,12 @@ fn relay(from: OwnedFd, to: OwnedFd) -> io::Result<()> {
     std::thread::Builder::new().spawn(copy).map(drop)
 }
 
-/// The ways to one machine.
+/// The candidate routes to one machine.
 #[derive(Default)]
 struct Tunnel {
     node: String,
     routes: Vec<Route>,
-    /// The first of them that has worked.
+    /// The index of the first route that worked.
     chosen: OnceLock<usize>,
     /// The ports that have not answered. Until they do, connections fail at once, so that a partition blocks no thread.
     silent: Mutex<BTreeSet<u16>>,

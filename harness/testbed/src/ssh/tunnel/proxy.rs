@@ -22,14 +22,16 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// With our [`options`], ssh gives up on a silent server after this time.
 const NOTICE_TIME: Duration = Duration::from_secs(6);
 
+/// Pause between probes of ssh or of a silent port. It trades wasted probes against noticing a change late.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A machine from which connections are made.
 pub(super) struct Route {
     arguments: Vec<String>,
-    /// The socket of its ssh. It has no name, so nothing else can use it, and nothing is left of it.
+    /// The SOCKS socket of the ssh process. It is unlinked, so nothing else can use it and no file is left
+    /// behind.
     socket: Mutex<Option<OwnedFd>>,
-    /// When its ssh may have ended or stalled, at the earliest.
+    /// For each time that ssh exited or stalled, the earliest moment at which that may have happened.
     pub breaks: Arc<Mutex<Vec<Instant>>>,
 }
 

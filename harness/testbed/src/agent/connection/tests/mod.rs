@@ -205,7 +205,7 @@ const FREQUENT_HEARTBEATS: Timing = Timing {
     heartbeat_interval: Duration::from_millis(20),
     idle_timeout: Duration::from_secs(5),
     connect_timeout: CONNECT_TIMEOUT,
-    max_line_bytes: MAXIMUM_LINE_BYTES,
+    max_line_bytes: MAX_LINE_BYTES,
 };
 
 #[test]
