@@ -238,7 +238,7 @@ fn a_cached_pass_is_refused() {
     for (line, option) in [
         ("//:a    (cached) PASSED in 0.0s", "--nocache_test_results"),
         ("> Task :app:test FROM-CACHE", "--rerun-tasks"),
-        ("> Task :integrationTest FROM-CACHE", "--rerun-tasks"),
+        ("> Task :e2eTest FROM-CACHE", "--rerun-tasks"),
     ] {
         let project = project(&[("output", line)]);
         run(project.path(), "sim -- cat output").expect_code(USAGE).expect_words(&[option]);

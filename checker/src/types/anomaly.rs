@@ -19,7 +19,7 @@ macro_rules! anomalies {
             /// All anomalies.
             pub const ALL: &[Anomaly] = &[$(Anomaly::$variant,)*];
 
-            /// Returns the name in `verdict.json` and in lists of known failures, e.g. `stale-read`.
+            /// Returns the name in `verdict.json` and in waivers, e.g. `stale-read`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {

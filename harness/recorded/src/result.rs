@@ -27,7 +27,7 @@ pub const SWEEP: &str = "sweep";
 pub struct SweepProgress {
     /// The number of points at which the fault has fired.
     pub tried: u64,
-    /// The number of points whose message did not come again.
+    /// The number of points whose message was not sent again.
     pub missed: u64,
     /// The number of points that have not been tried yet.
     pub left: u64,

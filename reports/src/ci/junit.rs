@@ -49,7 +49,7 @@ fn problem(suite: &Suite, case: &Case) -> Markup {
     let definition = definition(&case.checker).map(|definition| format!("\n\n{definition}"));
     let text = suite.explanation(case) + &definition.unwrap_or_default();
     match case.validity {
-        Some(Validity::Valid) if case.is_known_failure => {
+        Some(Validity::Valid) if case.is_known_violation => {
             html! { skipped message=(case.reason) { (case.reason) } }
         }
         Some(Validity::Valid) => html! {},

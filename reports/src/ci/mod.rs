@@ -70,7 +70,7 @@ pub struct Case {
     pub evidence: String,
     /// Whether this is a violation that the campaign already knows about. Its `validity` is valid, so that it
     /// does not fail the job, but it is not displayed as a success.
-    pub is_known_failure: bool,
+    pub is_known_violation: bool,
 }
 
 impl Suite {
@@ -117,7 +117,7 @@ impl Suite {
     }
 
     fn has_known_violations(&self) -> bool {
-        self.cases.iter().any(|case| case.is_known_failure)
+        self.cases.iter().any(|case| case.is_known_violation)
     }
 
     fn valid(&self) -> impl Iterator<Item = &Case> {
@@ -166,7 +166,7 @@ impl Case {
             validity,
             reason: text::line(truncated(&reason.replace('\n', " "), REASON_LIMIT)),
             evidence: truncated(&evidence.join("\n"), EVIDENCE_LIMIT),
-            is_known_failure: false,
+            is_known_violation: false,
         }
     }
 

@@ -186,7 +186,7 @@ class Unknown:
 
 
 class Violation:
-    """Yield this from `check` to name the kind of a violation, e.g. "oversold". A gate tells known failures apart by their names.
+    """Yield this from `check` to name the kind of a violation, e.g. "oversold". A gate tells known violations apart by their names.
 
     The story of a simulated run shows the log lines, messages and writes that contain a text of `follow`. By default it follows the keys and
     values of the operations.

@@ -126,7 +126,7 @@ struct Violation {
     follow: Vec<String>,
 }
 
-/// Returns whether `name` is a single word, as a part of the name of a known failure must be.
+/// Returns whether `name` is a single word, as a part of the name of a known violation must be.
 fn is_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }

@@ -1,7 +1,7 @@
 //! Finds the error line of a crash in the end of a node's log. That line is the crash's headline and, without its numbers, its identity.
 //! It never decides whether a run is valid.
 //!
-//! Taking two crashes for one is the worse mistake, because a known failure would then hide a new one. So if it is unclear which of two
+//! Taking two crashes for one is the worse mistake, because a known violation would then hide a new one. So if it is unclear which of two
 //! lines is the error, both count.
 
 use crate::support::slug::slug;

@@ -371,7 +371,7 @@ impl ViolationKind<'_> {
         let title = self.title(signature);
         if self.status == Status::Known {
             let case = Case::new(&self.violates.to_string(), "", Some(Validity::Valid), &title, "");
-            return Case { is_known_failure: true, ..case };
+            return Case { is_known_violation: true, ..case };
         }
         // The evidence comes last, because long text is truncated.
         let evidence = format!("{title}\n{}{}", self.next_steps(), self.evidence());

@@ -311,9 +311,11 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
 fn refuse_cached_pass(output: &str) -> Result<()> {
     for line in output.lines() {
         let task = line.strip_suffix(" FROM-CACHE").and_then(|path| path.rsplit(':').next());
+        // Projects name their own suites, such as `e2eTest`. These tools have such tasks too, which run no test.
+        let tools =
+            ["compile", "javaPreCompile", "checkstyle", "pmd", "spotbugs", "detekt", "lint", "kapt", "ksp"];
         let is_test = |task: &str| {
-            ["test", "integrationTest", "functionalTest", "jvmTest"].contains(&task)
-                || (task.starts_with("test") && task.ends_with("Test"))
+            (task == "test" || task.ends_with("Test")) && !tools.iter().any(|tool| task.starts_with(tool))
         };
         let remedy = if line.contains("(cached) PASSED") {
             "Bazel the option --nocache_test_results"
