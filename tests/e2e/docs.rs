@@ -133,7 +133,7 @@ fn the_tutorial_works_as_written() {
         "Stale read on key ",
         "partition n1 | n2 n3",
         "replayed: identical to the recorded run",
-        "Stale read (not found) on key ",
+        "Stale empty read on key ",
     ]);
     let junit = fs::read_to_string(home.path().join("labrys-tutorial/labrys.xml")).unwrap();
     assert!(junit.contains("partitions") && !junit.contains("<failure"), "{junit}");

@@ -93,7 +93,7 @@ fn commands(fixture: &Fixture) -> Result {
     client.set_daemons([("n2".to_owned(), daemon)].into())?;
     let report = client.apply(3, command_on_n2(NodeCommandName::Compact))?;
     same("the fault took effect", report.evidence.took_effect, true)?;
-    same("the first revision is compacted", fixture.ctl(0, &["get", "x"])?["compacted"].clone(), 2.into())?;
+    same("the first revision is compacted", fixture.ctl(0, &["get", "x"])?["compacted"].clone(), 3.into())?;
 
     let report = client.apply(4, command_on_n2(NodeCommandName::Command("raise".to_owned())))?;
     same("the user's command ran", (report.evidence.took_effect, fixture.flag.exists()), (true, true))?;

@@ -42,7 +42,7 @@ anomalies! {
     // Registers and maps.
     StaleRead "stale-read" "Stale read" "A read returned a value that a completed write had already replaced.",
     StaleUpdate "stale-update" "Update of a stale state" "An update acted on a state that a completed operation had already replaced.",
-    VanishedObject "vanished-object" "Stale read (not found)" "An operation found nothing where a completed write had put a value.",
+    VanishedObject "vanished-object" "Stale empty read" "An operation found nothing where a completed write had put a value.",
     LostWrite "lost-write" "Lost write" "The effect of an acknowledged write is missing from the later reads.",
     UnwrittenValue "unwritten-value" "Read of an unwritten value" "A read returned a value that no operation wrote.",
     ReadOfFailedWrite "read-of-failed-write" "Read of a failed write" "A read returned the value of a write that had failed.",

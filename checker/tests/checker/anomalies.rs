@@ -30,7 +30,7 @@ fn linearizability_violations_are_named() {
         ("counter", "add 1 1; add -1 -1; read null 1", "Impossible result"),
         ("set", "add 1 1; read null []; read null []", "Lost write"),
         ("set", "add 1 1; read null []; read null [1]", "Stale read"),
-        ("register", "write 1 1; read null null", "Stale read (not found)"),
+        ("register", "write 1 1; read null null", "Stale empty read"),
         ("register", "read null 1; write 1 1", "Read from the future"),
         ("mutex", "acquire null null; acquire null null", "Mutual exclusion violation"),
         ("cas-register", "write 1 1; cas [2,3] [2,3]", "Impossible compare-and-set"),

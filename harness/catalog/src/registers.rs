@@ -11,7 +11,7 @@
 //! | the node redirected the client | the outcome at the other node |
 //! | anything else | `info`; `fail` for a read, which changes nothing |
 //!
-//! Each protocol translates its replies into a [`Response`]. `docs/clients.md` has the tables for users.
+//! Each protocol translates its replies into a [`Response`].
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
