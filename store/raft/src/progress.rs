@@ -127,9 +127,12 @@ impl Progress {
     }
 
     /// Starts sending `snapshot` if the follower's next entry is compacted.
+    ///
+    /// A transfer starts again once the entries after its snapshot are compacted. It could not bring the follower up to date any more,
+    /// and would keep the leader from freeing that snapshot.
     pub(crate) fn install_if_needed(&mut self, snapshot: &Snapshot, log: &Log) {
-        let is_missing = log.term_at(LogIndex(self.next.0 - 1)).is_none();
-        if is_missing && self.transfer_index().is_none() {
+        let continues_after = self.transfer_index().unwrap_or(LogIndex(self.next.0 - 1));
+        if log.term_at(continues_after).is_none() && self.transfer_index() != Some(snapshot.index()) {
             self.state = State::Installing(Transfer::new(snapshot.clone()));
         }
     }
@@ -301,8 +304,15 @@ mod tests {
         progress.install_if_needed(&snapshot(5), &log);
         assert_eq!(progress.transfer_index(), Some(LogIndex(5)));
         let compacted = Log::recovered(Some(&snapshot(9)), Vec::new());
-        progress.install_if_needed(&snapshot(9), &compacted);
-        assert_eq!(progress.transfer_index(), Some(LogIndex(5)), "the transfer in progress continues");
+        progress.install_if_needed(&snapshot(9), &log);
+        assert_eq!(
+            progress.transfer_index(),
+            Some(LogIndex(5)),
+            "the transfer continues while its log is held"
+        );
+        let mut slow = progress.clone();
+        slow.install_if_needed(&snapshot(9), &compacted);
+        assert_eq!(slow.transfer_index(), Some(LogIndex(9)));
         assert!(progress.accepted(LogIndex(5), in_round(1, 1), &compacted));
         progress.install_if_needed(&snapshot(9), &compacted);
         assert_eq!(progress.transfer_index(), Some(LogIndex(9)));

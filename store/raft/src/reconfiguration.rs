@@ -68,14 +68,17 @@ impl Node {
     }
 
     /// Returns whether this leader would accept `change` now, although no majority of its voters has answered since `since_ms`.
-    pub fn is_in_doubt(&self, change: &Change, since_ms: u64) -> bool {
-        let (RoleState::Leader(leadership), Ok(next)) = (&self.role_state, self.next_membership(change))
-        else {
-            return false;
+    ///
+    /// # Errors
+    /// Returns the reason if it would refuse the change.
+    pub fn is_in_doubt(&self, change: &Change, since_ms: u64) -> Result<bool, RefusalReason> {
+        let RoleState::Leader(leadership) = &self.role_state else {
+            return Err(RefusalReason::NotLeader { leader: self.leader });
         };
+        let next = self.next_membership(change)?;
         let has_answered =
             |id| leadership.progress_of(id).is_some_and(|progress| progress.contact_ms >= since_ms);
-        next.voters != self.membership().voters && !self.has_majority(&next, has_answered)
+        Ok(next.voters != self.membership().voters && !self.has_majority(&next, has_answered))
     }
 
     fn has_majority(&self, next: &Membership, is_up: impl Fn(NodeId) -> bool) -> bool {

@@ -192,7 +192,9 @@ impl SimulatedNode {
             }
             let is_stalled = now_ms % APPLIER_PERIOD_MS >= APPLIER_PERIOD_MS - APPLIER_STALL_MS;
             for job in if is_stalled { Vec::new() } else { std::mem::take(unapplied) } {
-                inputs.extend(applier.handle(job, now_ms, &mut outputs).map(ReplicaInput::Applied));
+                inputs.extend(
+                    applier.handle(job, now_ms, &mut |reply| outputs.push(reply)).map(ReplicaInput::Applied),
+                );
             }
             replica.handle(inputs, &mut outputs);
         })?;

@@ -19,6 +19,7 @@ mod metrics;
 mod node_loop;
 mod oracle;
 pub mod replica;
+mod reply_memory;
 pub mod run;
 #[allow(clippy::disallowed_methods)] // Reads the real clock.
 mod services;

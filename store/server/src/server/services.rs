@@ -22,6 +22,7 @@ use super::oracle::OracleService;
 use crate::api::limits::check;
 use crate::api::node_server::Node;
 use crate::api::{Answer, NodeStatus, SnapshotTaken, TimedRequest, WatchReply, WatchRequest};
+use crate::client::AttemptError;
 use crate::client::logic::Reply;
 use crate::machine::ChangeBatch;
 use crate::options::FAILPOINTS_VARIABLE;
@@ -64,18 +65,31 @@ impl Services {
         Ok(())
     }
 
-    /// Waits until the voters after a change have shown that they are up. One that has just died would still count otherwise.
-    async fn await_confirmation(&self, change: &Change, deadline: Instant) -> Option<()> {
+    /// Waits until a majority of the voters after a change has shown that it is up. A node that has just died would still count otherwise.
+    async fn await_confirmation(&self, change: &Change, deadline: Instant) -> Result<(), Reply> {
         /// A small part of the interval between heartbeats.
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
-        let since_ms = self.handle.inspect(|node| node.status().uptime_ms).await?;
+        let stopped = || Reply::failed(AttemptError::ShuttingDown, "the node is shutting down");
+        let since_ms = self.handle.inspect(|node| node.status().uptime_ms).await.ok_or_else(stopped)?;
         let is_in_doubt = |change: Change| {
-            self.handle.inspect(move |node| node.replica().raft().is_in_doubt(&change, since_ms))
+            self.handle.inspect(move |node| {
+                let replica = node.replica();
+                replica.raft().is_in_doubt(&change, since_ms).map_err(|reason| replica.refusal(reason))
+            })
         };
-        while Instant::now() < deadline && is_in_doubt(change.clone()).await? {
+        while Instant::now() < deadline && is_in_doubt(change.clone()).await.ok_or_else(stopped)?? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Some(())
+        Ok(())
+    }
+
+    /// The error is the reply to a request that must not be submitted.
+    async fn admit(&self, request: &ClientRequest, deadline: Instant) -> Result<(), Reply> {
+        check(request)?;
+        if let ClientRequest::Change(change) = request {
+            self.await_confirmation(change, deadline).await?;
+        }
+        Ok(())
     }
 
     /// Streams changes until the watcher disconnects, the node stops, or the next revision is compacted.
@@ -115,15 +129,11 @@ impl Node for Services {
         let TimedRequest { request, timeout_ms } = request.into_inner();
         let arrived = Instant::now();
         let deadline = arrived + Duration::from_millis(timeout_ms.min(MAX_TIMEOUT_MS));
-        let reply = match check(&request) {
-            Ok(()) => {
-                if let ClientRequest::Change(change) = &request {
-                    self.await_confirmation(change, deadline).await;
-                }
-                self.handle.request(request, deadline).await.with_address(|node| self.addresses.of(node))
-            }
+        let reply = match self.admit(&request, deadline).await {
+            Ok(()) => self.handle.request(request, deadline).await,
             Err(refused) => refused,
         };
+        let reply = reply.with_address(|node| self.addresses.of(node));
         self.requests.count(&reply, arrived.elapsed());
         Ok(Response::new(reply))
     }

@@ -3,8 +3,13 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use labrys_store::api::etcd::services::k_v_client::KVClient;
+use labrys_store::api::etcd::{RangeRequest, RequestOp, TxnRequest};
 use labrys_store::client::{ClientOptions, StoreClient};
 use labrys_store::machine::{Done, Operation, Step, Transaction};
+use prost::Message as _;
+use tonic::Code;
+use tonic::transport::Channel;
 
 use crate::common::process::{Node, free_address, single_node_arguments};
 use crate::common::{TIMEOUT, block_on, client, status};
@@ -74,6 +79,41 @@ fn a_node_with_a_gigabyte_restarts_serves_and_catches_up_a_follower_in_256_megab
         }
         assert!(nodes[2].event("snapshot_installed")["bytes"].as_u64().unwrap() > 1_000_000_000);
         nodes.iter().for_each(assert_small);
+    });
+}
+
+#[test]
+fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
+    let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+    let get = RangeRequest { key: "large".into(), ..RangeRequest::default() };
+    let step = RequestOp { range: Some(get.clone()), ..RequestOp::default() };
+    let txn = TxnRequest { success: vec![step.encode_to_vec().into()], ..TxnRequest::default() };
+    block_on(async {
+        let node = Node::start(&single_node_arguments(&address, directory.path()), false);
+        client(&address).put("large", vec![7; 1 << 20], TIMEOUT).await.unwrap();
+        let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
+        // Without a window it receives no data, only errors.
+        let stalled = KVClient::new(endpoint.initial_stream_window_size(0).connect().await.unwrap());
+        let mut calls = tokio::task::JoinSet::new();
+        for _ in 0..256 {
+            let (mut reader, mut writer, get, txn) =
+                (stalled.clone(), stalled.clone(), get.clone(), txn.clone());
+            calls.spawn(async move {
+                assert_eq!(reader.range(get).await.unwrap_err().code(), Code::ResourceExhausted)
+            });
+            calls.spawn(
+                async move { assert_eq!(writer.txn(txn).await.unwrap_err().code(), Code::Unavailable) },
+            );
+        }
+        // A reply is not counted while it is being encoded, so somewhat more than 128 may be admitted.
+        for _ in 0..512 - 160 {
+            tokio::time::timeout(TIMEOUT, calls.join_next()).await.unwrap().unwrap().unwrap();
+        }
+        client(&address).put("small", "1", TIMEOUT).await.unwrap();
+        assert_small(&node);
+
+        drop((calls, stalled));
+        assert_eq!(client(&address).get("large", TIMEOUT).await.unwrap().unwrap().len(), 1 << 20);
     });
 }
 

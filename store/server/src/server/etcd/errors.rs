@@ -19,6 +19,10 @@ pub fn stopped() -> Status {
     Status::unavailable("etcdserver: server stopped")
 }
 
+pub fn overloaded() -> Status {
+    Status::resource_exhausted("etcdserver: too many requests")
+}
+
 pub fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
@@ -39,7 +43,7 @@ pub fn success_of(reply: Reply) -> Result<Success, Status> {
         Reply::Failed { error, detail } => match error {
             AttemptError::TooLarge => Status::invalid_argument("etcdserver: request is too large"),
             AttemptError::NoSpace => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
-            AttemptError::Overloaded => Status::resource_exhausted("etcdserver: too many requests"),
+            AttemptError::Overloaded => overloaded(),
             AttemptError::Timeout | AttemptError::DeadlineExpired => {
                 Status::unavailable("etcdserver: request timed out")
             }

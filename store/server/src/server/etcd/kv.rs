@@ -58,6 +58,7 @@ impl KV for Etcd {
         {
             range.start = successor(last);
             selection.add(page)?;
+            let _reservation = self.node.handle.reply_memory().hold(selection.size_bytes());
             page = match self.read(selection.query(&range, revision), ReadMode::Local).await?.found {
                 // The client has named no revision. etcd's clients repeat a read after this code.
                 Found::Problem(_) if request.revision <= 0 => {

@@ -9,7 +9,7 @@ use crate::api::etcd::{
     Empty, HeaderResponse, LeaseGrantRequest, LeaseLeasesResponse, LeaseReference, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use crate::machine::{Done, LeaseId, Machine, Operation};
+use crate::machine::{Done, LeaseId, Operation, RECORD_BYTES};
 
 /// As etcd does with its default options, the store lengthens a shorter lease, and refuses a longer one.
 const MIN_TTL_S: i64 = 2;
@@ -67,10 +67,14 @@ impl Lease for Etcd {
         let LeaseTimeToLiveRequest { id, keys: wants_keys } = request.into_inner();
         self.catch_up().await?;
         let lease = LeaseId(id.cast_unsigned());
+        let memory = self.node.handle.reply_memory().clone();
         let seen = self.inspect_state(move |machine| {
-            (machine.lease(lease), if wants_keys { machine.keys_of(lease) } else { Vec::new() })
+            let keys = if wants_keys { machine.keys_of(lease) } else { Vec::new() };
+            let reservation = memory.reserve(keys.iter().map(|key| key.len() + RECORD_BYTES).sum())?;
+            Some((machine.lease(lease), keys, reservation))
         });
-        let (header, (lease, keys)) = seen.await?;
+        let (header, seen) = seen.await?;
+        let (lease, keys, _reservation) = seen.ok_or_else(errors::overloaded)?;
         let (_, now_ms) = self.inspect(|node| node.replica().log_time_ms()).await?;
         let mut response =
             LeaseTimeToLiveResponse { header: Some(header), id, ttl: -1, granted_ttl: 0, keys };
@@ -83,7 +87,13 @@ impl Lease for Etcd {
 
     async fn list(&self, _: Request<Empty>) -> Answer<LeaseLeasesResponse> {
         self.catch_up().await?;
-        let (header, ids) = self.inspect_state(Machine::lease_ids).await?;
+        let memory = self.node.handle.reply_memory().clone();
+        let seen = self.inspect_state(move |machine| {
+            let ids = machine.lease_ids();
+            Some((memory.reserve(size_of_val(&ids[..]))?, ids))
+        });
+        let (header, seen) = seen.await?;
+        let (_reservation, ids) = seen.ok_or_else(errors::overloaded)?;
         let leases = ids.iter().map(|id| LeaseReference { id: id.0.cast_signed() }).collect();
         Ok(Response::new(LeaseLeasesResponse { header: Some(header), leases }))
     }

@@ -132,7 +132,8 @@ impl Etcd {
         if let ClientRequest::Read(query, _) = request {
             return handle.request(ClientRequest::Read(query.clone(), ReadMode::Follower), deadline).await;
         }
-        let reply = self.forward(request.clone(), leader, deadline).await;
+        let mut reply = self.forward(request.clone(), leader, deadline).await;
+        let _reservation = handle.reply_memory().admit(&mut reply);
         // As in etcd, the node that has acknowledged a write shows it to stale reads, and not to later watches.
         if let Reply::Ok(Success::Written(written)) = &reply {
             // The read brings the commit index sooner than the next heartbeat would.

@@ -89,13 +89,17 @@ impl Selection<'_> {
             response.more |= response.kvs.len() > limit;
             response.kvs.truncate(limit);
         }
-        let bytes = |pair: &KeyValue| RECORD_BYTES + pair.key.len() + pair.value.len();
-        if response.kvs.iter().map(bytes).sum::<usize>() > MAX_REPLY_MIB << 20 {
+        if self.size_bytes() > MAX_REPLY_MIB << 20 {
             return Err(Status::resource_exhausted(format!(
                 "the reply would exceed {MAX_REPLY_MIB} MiB. Read the range in parts, with a limit"
             )));
         }
         Ok(())
+    }
+
+    /// Estimates the memory that the pairs so far take.
+    pub fn size_bytes(&self) -> usize {
+        self.response.kvs.iter().map(|pair| RECORD_BYTES + pair.key.len() + pair.value.len()).sum()
     }
 
     pub fn finish(mut self, header: ResponseHeader) -> RangeResponse {

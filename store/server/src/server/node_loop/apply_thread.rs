@@ -7,7 +7,8 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use super::handle::LoopInput;
 use crate::disk::StorageError;
 use crate::server::clock::Clock;
-use crate::server::replica::{Applier, ApplyJob};
+use crate::server::replica::{Applier, ApplyJob, ReplicaOutput};
+use crate::server::reply_memory::ReplyMemory;
 use crate::server::watches::Sleepers;
 
 pub(super) enum ApplyInput {
@@ -25,6 +26,7 @@ pub struct ApplyThread {
     pub(super) node_loop: SyncSender<LoopInput>,
     pub(super) sleepers: Sleepers,
     pub(super) clock: Clock,
+    pub(super) reply_memory: ReplyMemory,
 }
 
 impl ApplyThread {
@@ -41,11 +43,20 @@ impl ApplyThread {
     }
 
     fn run_jobs(&mut self, jobs: Vec<ApplyJob>) {
-        let (now_ms, mut replies) = (self.clock.elapsed_ms(), Vec::new());
+        let (now_ms, mut replies, mut reservations) = (self.clock.elapsed_ms(), Vec::new(), Vec::new());
+        let mut admit = |mut output| {
+            if let ReplicaOutput::Answer { token, reply }
+            | ReplicaOutput::AnswerUnderLease { token, reply, .. } = &mut output
+                && let Some(reservation) = self.reply_memory.admit(reply)
+            {
+                reservations.push((*token, reservation));
+            }
+            replies.push(output);
+        };
         let progress =
-            jobs.into_iter().filter_map(|job| self.applier.handle(job, now_ms, &mut replies)).collect();
+            jobs.into_iter().filter_map(|job| self.applier.handle(job, now_ms, &mut admit)).collect();
         self.sleepers.lock().update(self.applier.machine());
         // If the node loop has ended, `Stop` is in the queue.
-        let _ = self.node_loop.send(LoopInput::Applied { progress, replies });
+        let _ = self.node_loop.send(LoopInput::Applied { progress, replies, reservations });
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::mpsc::{Sender, SyncSender, TrySendError};
 use std::time::{Duration, Instant};
 
-use labrys_raft::{LogIndex, Message};
+use labrys_raft::{LogIndex, Message, Token};
 use tokio::sync::{oneshot, watch};
 
 use super::NodeLoop;
@@ -13,22 +13,26 @@ use crate::client::AttemptError;
 use crate::client::logic::Reply;
 use crate::disk::StorageError;
 use crate::server::replica::{Applier, ApplyJob, ClientRequest, Progress, ReplicaOutput, SnapshotEvent};
+use crate::server::reply_memory::{ReplyMemory, Reservation};
 use crate::server::watches::Sleepers;
 
 /// Retry interval of [`NodeHandle::inspect`] while the queue is full.
 const FULL_QUEUE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
+pub(super) type ReplySender = oneshot::Sender<(Reply, Option<Reservation>)>;
+
 pub(super) enum LoopInput {
     Client {
         request: ClientRequest,
         deadline: Instant,
-        client: oneshot::Sender<Reply>,
+        client: ReplySender,
     },
     Peer(Vec<Message>),
     Snapshot(SnapshotEvent),
     Applied {
         progress: Vec<Progress>,
         replies: Vec<ReplicaOutput>,
+        reservations: Vec<(Token, Reservation)>,
     },
     /// Runs a closure on the node loop, between two steps.
     Inspect(Box<dyn FnOnce(&mut NodeLoop) + Send>),
@@ -42,6 +46,7 @@ pub struct NodeHandle {
     pub(super) queue: SyncSender<LoopInput>,
     pub(super) applier: Sender<ApplyInput>,
     pub(super) sleepers: Sleepers,
+    pub(super) reply_memory: ReplyMemory,
     pub(super) applied: watch::Receiver<LogIndex>,
     pub(super) leadership: watch::Receiver<LeaderChange>,
     pub(super) snapshot_index: watch::Receiver<LogIndex>,
@@ -49,11 +54,13 @@ pub struct NodeHandle {
 
 impl NodeHandle {
     /// Submits a request and waits for its reply. A request that is still queued at `deadline` is not proposed.
+    ///
+    /// A caller that keeps the reply across an `await` must reserve [`ReplyMemory`] for it.
     pub async fn request(&self, request: ClientRequest, deadline: Instant) -> Reply {
         let (client, reply) = oneshot::channel();
         let (error, detail) = match self.queue.try_send(LoopInput::Client { request, deadline, client }) {
             Ok(()) => match reply.await {
-                Ok(reply) => return reply,
+                Ok((reply, _reservation)) => return reply,
                 Err(_) => (AttemptError::ShutDownWhileWaiting, "the node shut down while the request waited"),
             },
             Err(TrySendError::Full(_)) => (AttemptError::Overloaded, "the node's queue is full"),
@@ -66,6 +73,10 @@ impl NodeHandle {
     #[must_use]
     pub fn deliver(&self, messages: Vec<Message>) -> bool {
         !matches!(self.queue.try_send(LoopInput::Peer(messages)), Err(TrySendError::Disconnected(_)))
+    }
+
+    pub fn reply_memory(&self) -> &ReplyMemory {
+        &self.reply_memory
     }
 
     pub fn sleepers(&self) -> &Sleepers {

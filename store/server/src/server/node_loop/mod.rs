@@ -14,7 +14,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, sync_channel};
 use std::time::{Duration, Instant};
 
 use labrys_raft::{Defect, Defects, LogIndex, Message, MessageBody, NodeId, Role, Sequence, Term, Token};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use super::addresses::Addresses;
@@ -23,6 +23,7 @@ use super::disk_thread::DiskQueue;
 use super::failpoints::{self, Failpoints, Point, Reached};
 use super::links::Link;
 use super::replica::{Applier, Replica, ReplicaInput, ReplicaOutput, SnapshotJob};
+use super::reply_memory::{ReplyMemory, Reservation};
 use super::run::Fatal;
 use super::watches::Sleepers;
 use crate::api::{LeaderChange, NodeStatus};
@@ -30,8 +31,8 @@ use crate::client::logic::Reply;
 use crate::client::{AttemptError, Success};
 
 use apply_thread::{ApplyInput, ApplyThread};
-use handle::LoopInput;
 pub use handle::NodeHandle;
+use handle::{LoopInput, ReplySender};
 
 /// Capacity of the queue.
 const QUEUE_INPUTS: usize = 8192;
@@ -49,7 +50,9 @@ pub struct NodeLoop {
     links: BTreeMap<NodeId, Link>,
     persisted: Sequence,
     next_token: u64,
-    waiting: HashMap<Token, oneshot::Sender<Reply>>,
+    waiting: HashMap<Token, ReplySender>,
+    /// Those of the replies in `outputs`.
+    reservations: HashMap<Token, Reservation>,
     applier: Sender<ApplyInput>,
     applied: watch::Sender<LogIndex>,
     leadership: watch::Sender<LeaderChange>,
@@ -97,6 +100,7 @@ impl NodeLoop {
             node_loop: sender.clone(),
             sleepers: sleepers.clone(),
             clock: node.clock.clone(),
+            reply_memory: ReplyMemory::default(),
         };
         let node_loop = NodeLoop {
             node,
@@ -105,6 +109,7 @@ impl NodeLoop {
             persisted: Sequence(0),
             next_token: 1,
             waiting: HashMap::new(),
+            reservations: HashMap::new(),
             applier: to_applier.clone(),
             applied: watch::Sender::new(status.applied),
             leadership: watch::Sender::new(LeaderChange { term: status.term.0, leader: None }),
@@ -117,6 +122,7 @@ impl NodeLoop {
             queue: sender,
             applier: to_applier,
             sleepers,
+            reply_memory: apply_thread.reply_memory.clone(),
             applied: node_loop.applied.subscribe(),
             leadership: node_loop.leadership.subscribe(),
             snapshot_index: node_loop.snapshot_index.subscribe(),
@@ -190,11 +196,12 @@ impl NodeLoop {
             // Read the clock for each request, which may have arrived after the batch began.
             LoopInput::Client { deadline, client, .. } if deadline <= Instant::now() => {
                 let detail = "the deadline passed while the request was queued";
-                let _ = client.send(Reply::failed(AttemptError::DeadlineExpired, detail));
+                let _ = client.send((Reply::failed(AttemptError::DeadlineExpired, detail), None));
             }
             LoopInput::Client { client, .. } if client.is_closed() => {}
             LoopInput::Client { client, .. } if self.waiting.len() >= self.node.max_pending => {
-                let _ = client.send(Reply::failed(AttemptError::Overloaded, "too many requests are waiting"));
+                let detail = "too many requests are waiting";
+                let _ = client.send((Reply::failed(AttemptError::Overloaded, detail), None));
             }
             LoopInput::Client { request, client, .. } => {
                 let token = Token(self.next_token);
@@ -205,7 +212,8 @@ impl NodeLoop {
             LoopInput::Peer(messages) => self.inputs.extend(messages.into_iter().map(ReplicaInput::Receive)),
             LoopInput::Inspect(inspect) => inspect(self),
             LoopInput::Snapshot(event) => self.inputs.push(ReplicaInput::Snapshot(event)),
-            LoopInput::Applied { progress, replies } => {
+            LoopInput::Applied { progress, replies, reservations } => {
+                self.reservations.extend(reservations);
                 self.inputs.extend(progress.into_iter().map(ReplicaInput::Applied));
                 self.outputs.extend(replies);
             }
@@ -217,7 +225,8 @@ impl NodeLoop {
 
     /// Replies to a request, unless the client is gone or, with a defect enabled, the request already got a reply.
     fn send_reply(&mut self, token: Token, reply: Reply) {
-        let _ = self.waiting.remove(&token).map(|client| client.send(reply));
+        let reservation = self.reservations.remove(&token);
+        let _ = self.waiting.remove(&token).map(|client| client.send((reply, reservation)));
     }
 
     pub(super) fn replica(&mut self) -> &mut Replica {

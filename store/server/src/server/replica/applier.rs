@@ -108,26 +108,26 @@ impl Applier {
         }
     }
 
-    /// Runs a job at the local time `now_ms`, and appends the replies to `outputs`. The result is for
+    /// Runs a job at the local time `now_ms`, and passes each reply to `output` at once. The result is for
     /// [`ReplicaInput::Applied`](super::ReplicaInput::Applied).
     pub fn handle(
         &mut self,
         job: ApplyJob,
         now_ms: u64,
-        outputs: &mut Vec<ReplicaOutput>,
+        output: &mut impl FnMut(ReplicaOutput),
     ) -> Option<Progress> {
         match job {
             // It may pass waiting entries: the core has waited for those that it needs.
             ApplyJob::Read { token, query, valid_until_ms } => {
                 let reply = Reply::Ok(Success::Read(self.machine.read(&query)));
-                outputs.push(match valid_until_ms {
+                output(match valid_until_ms {
                     None => ReplicaOutput::Answer { token, reply },
                     Some(valid_until_ms) => ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms },
                 });
                 return None;
             }
             ApplyJob::Entries(entries) => self.waiting.extend(entries),
-            ApplyJob::Restore(machine) => self.restore(*machine, outputs),
+            ApplyJob::Restore(machine) => self.restore(*machine, output),
             ApplyJob::SaveThrough(index) => self.requested = self.requested.max(index),
             ApplyJob::Saved(checkpoint) => {
                 if let (Saving::ThisMachine, Some(checkpoint)) = (self.saving, checkpoint) {
@@ -137,20 +137,20 @@ impl Applier {
                 self.saving = Saving::Nothing;
             }
         }
-        self.apply_waiting(now_ms, outputs);
+        self.apply_waiting(now_ms, output);
         Some(Progress { to_save: self.begin_checkpoint_if_due(), ..self.progress() })
     }
 
-    fn restore(&mut self, machine: Machine, outputs: &mut Vec<ReplicaOutput>) {
+    fn restore(&mut self, machine: Machine, output: &mut impl FnMut(ReplicaOutput)) {
         for token in self.waiting.iter().filter_map(|committed| committed.token) {
             let reply = Reply::failed(AttemptError::LeadershipLost, "a snapshot has replaced its entry");
-            outputs.push(ReplicaOutput::Answer { token, reply });
+            output(ReplicaOutput::Answer { token, reply });
         }
         let saving = if self.saving == Saving::Nothing { Saving::Nothing } else { Saving::FormerMachine };
         *self = Applier { saving, ..Applier::new(machine, self.policy, self.defects) };
     }
 
-    fn apply_waiting(&mut self, now_ms: u64, outputs: &mut Vec<ReplicaOutput>) {
+    fn apply_waiting(&mut self, now_ms: u64, output: &mut impl FnMut(ReplicaOutput)) {
         if self.defects.has(Defect::AppliedIndexNonatomic) && self.saving == Saving::Nothing {
             self.earlier = Some(self.machine.begin_checkpoint());
         }
@@ -162,22 +162,24 @@ impl Applier {
             self.machine.set_local_context(LocalContext { clock_ms: now_ms, proposed_here: token.is_some() });
             let outcome = self.machine.apply(&entry);
             let Some(token) = token else { continue };
-            let mut succeed =
-                |success| outputs.push(ReplicaOutput::Answer { token, reply: Reply::Ok(success) });
-            if let Some(outcome) = outcome {
-                tokens.push(token);
-                outcomes.push(outcome);
-            } else if let Some(query) = query {
-                succeed(Success::Read(self.machine.read(&query)));
-            } else if let Payload::Membership(_) = entry.payload {
-                succeed(Success::MembershipChanged { index: entry.index });
-            }
+            let reply = match (outcome, query) {
+                (Some(outcome), _) if self.defects.has(Defect::UnackedBatchReorder) => {
+                    tokens.push(token);
+                    outcomes.push(outcome);
+                    continue;
+                }
+                (Some(outcome), _) => reply_of(outcome),
+                (None, Some(query)) => Reply::Ok(Success::Read(self.machine.read(&query))),
+                (None, None) if matches!(entry.payload, Payload::Membership(_)) => {
+                    Reply::Ok(Success::MembershipChanged { index: entry.index })
+                }
+                (None, None) => continue,
+            };
+            output(ReplicaOutput::Answer { token, reply });
         }
-        if self.defects.has(Defect::UnackedBatchReorder) {
-            outcomes.reverse();
-        }
-        for (token, outcome) in tokens.into_iter().zip(outcomes) {
-            outputs.push(ReplicaOutput::Answer { token, reply: reply_of(outcome) });
+        // Defect: the writes of a batch get each other's outcomes.
+        for (token, outcome) in tokens.into_iter().zip(outcomes.into_iter().rev()) {
+            output(ReplicaOutput::Answer { token, reply: reply_of(outcome) });
         }
     }
 

@@ -159,7 +159,11 @@ impl Replica {
             self.handle(inputs.drain(..), outputs);
             for output in outputs.split_off(start) {
                 if let ReplicaOutput::Apply(job) = output {
-                    inputs.extend(applier.handle(job, self.now_ms, outputs).map(ReplicaInput::Applied));
+                    inputs.extend(
+                        applier
+                            .handle(job, self.now_ms, &mut |reply| outputs.push(reply))
+                            .map(ReplicaInput::Applied),
+                    );
                 } else {
                     outputs.push(output);
                 }
@@ -355,7 +359,7 @@ impl Replica {
         &self.progress
     }
 
-    fn refusal(&self, reason: RefusalReason) -> Reply {
+    pub(super) fn refusal(&self, reason: RefusalReason) -> Reply {
         let (error, detail) = match reason {
             RefusalReason::NotLeader { leader } => return Reply::NotLeader { leader, address: None },
             RefusalReason::ChangeRefused(refusal) => {

@@ -16,7 +16,10 @@ use std::time::Duration;
 use labrys_raft::{LogIndex, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
+use tonic::body::Body;
+use tonic::codegen::http::Response;
 use tonic::service::InterceptorLayer;
+use tower::util::MapResponseLayer;
 use tracing::{info, warn};
 
 use super::addresses::Addresses;
@@ -313,8 +316,11 @@ async fn serve(
     let security = Arc::clone(&services.security);
     let server = security.server().map_err(|error| chain(&error))?;
     let etcd = Etcd::new(services.clone());
+    let memory = services.handle.reply_memory().clone();
+    let count = move |response: Response<Body>| response.map(|body| memory.hold_until_sent(body));
     server
         .layer(InterceptorLayer::new(move |call| connections::admit_client(&security, call)))
+        .layer(MapResponseLayer::new(count))
         .max_concurrent_streams(Some(MAX_STREAMS))
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(10)))

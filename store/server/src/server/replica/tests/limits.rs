@@ -25,7 +25,7 @@ fn a_stalled_applier_stops_writes_but_not_heartbeats() {
 
         for (position, jobs) in std::mem::take(&mut cluster.stalled) {
             let progress =
-                jobs.into_iter().filter_map(|job| cluster.appliers[position].handle(job, 0, &mut Vec::new()));
+                jobs.into_iter().filter_map(|job| cluster.appliers[position].handle(job, 0, &mut drop));
             let inputs = progress.map(ReplicaInput::Applied).collect();
             cluster.input(position, inputs);
         }
@@ -47,7 +47,7 @@ fn entries_wait_for_a_checkpoint_when_memory_is_full() {
     let mut job =
         ApplyJob::Entries(entries.map(|entry| Committed { entry, token: None, query: None }).collect());
     for applied in [3, 6, 7] {
-        let state = applier.handle(job, 0, &mut Vec::new()).unwrap().to_save.unwrap();
+        let state = applier.handle(job, 0, &mut drop).unwrap().to_save.unwrap();
         assert_eq!(state.applied(), LogIndex(applied));
         job = ApplyJob::Saved(Some(store.take(point(applied), &state).unwrap()));
     }
@@ -75,7 +75,7 @@ fn changes_of_the_members_that_could_not_be_undone_are_refused() {
     cluster.advance(40);
     assert_eq!(
         [up, down].map(|id| cluster.replicas[leader].raft().is_in_doubt(&Remove { id }, since_ms)),
-        [true, false]
+        [Ok(true), Ok(false)]
     );
     cluster.advance(200);
     let mut change = |change| match cluster.call(leader, ClientRequest::Change(change)) {

@@ -358,8 +358,9 @@ fn requested_snapshot_is_deferred_until_it_is_possible() {
         });
         let applied = applier.machine().applied();
         let was_taken = takes_snapshot(&outputs);
-        let progress =
-            applier.handle(ApplyJob::SaveThrough(applied), 1, &mut outputs).map(ReplicaInput::Applied);
+        let progress = applier
+            .handle(ApplyJob::SaveThrough(applied), 1, &mut |reply| outputs.push(reply))
+            .map(ReplicaInput::Applied);
         replica.handle_with(&mut applier, persisted.into_iter().chain(progress).collect(), &mut outputs);
         assert_eq!(takes_snapshot(&outputs), was_taken);
         (applied, was_taken)
