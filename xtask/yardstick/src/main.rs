@@ -130,7 +130,7 @@ fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> 
     };
     let (found, control) = match outcome {
         Ok(true) if spent_s > budget_s => ("too late", ""),
-        Ok(true) => match shows(labrys, &format!("{name}-control"), bug, &bug.control, seed) {
+        Ok(true) => match control_shows(labrys, name, bug, seed) {
             Ok(false) => ("yes", "does not show it"),
             Ok(true) => ("unclear", "shows it too"),
             Err(error) => ("unclear", report_error(error)),
@@ -143,6 +143,16 @@ fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> 
     print!("| [{name}]({report}) | {program} | {needs} | {aside} ");
     println!("| {found} | {spent_s:.0} s | {seed} | {control} |");
     Ok(found == "yes")
+}
+
+/// Returns whether the control shows the bug with any of the seeds that were needed to find it.
+fn control_shows(labrys: &Path, name: &str, bug: &Bug, last_seed: u64) -> Result<bool> {
+    for seed in 1..=last_seed {
+        if shows(labrys, &format!("{name}-control"), bug, &bug.control, seed)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Simulates one run, and returns whether it failed with the bug's signature. If not, removes its directory.
