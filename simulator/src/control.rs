@@ -15,6 +15,8 @@ use std::path::PathBuf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::caching_runner::CachingRunner;
+
 /// The start of the paths that are requests.
 pub const PREFIX: &str = "/labrys-simulator/";
 
@@ -94,6 +96,8 @@ pub enum Request {
     WatchForDeadlock,
     /// Replies with the stacks of the deadlocked threads, if a deadlock was detected.
     Deadlock,
+    /// Replies with a [`CachingRunner`] that was started under this `NAME=value`, or with null.
+    CachingRunner(String),
 }
 
 /// A fault that fires when a node sends a certain kind of message.
@@ -184,6 +188,14 @@ pub fn missing() -> io::Result<Vec<String>> {
 /// As for [`request`].
 pub fn deadlock() -> io::Result<Vec<Vec<crate::probe::Frame>>> {
     reply_to(&Request::Deadlock)
+}
+
+/// Sends [`Request::CachingRunner`].
+///
+/// # Errors
+/// As for [`request`].
+pub fn caching_runner(variable: &str) -> io::Result<Option<CachingRunner>> {
+    reply_to(&Request::CachingRunner(variable.to_owned()))
 }
 
 /// Sends [`Request::Changes`].

@@ -19,6 +19,7 @@
 
 #![cfg(target_os = "linux")]
 
+pub mod caching_runner;
 pub mod control;
 pub mod device;
 mod error;

@@ -222,38 +222,43 @@ fn a_test_runs_although_the_cache_of_a_script_has_its_result() {
 #[test]
 fn tools_are_told_to_ignore_cached_passes() {
     let script = "set -ex; [ $NX_SKIP_NX_CACHE,$TURBO_FORCE = true,true ]; test -s $HOME/moved/testexpire.txt
-        test -s $GRADLE_USER_HOME/init.d/labrys.gradle; test -s .cache/gradle/init.d/labrys.gradle";
-    let (project, home) = (project(&[("test.sh", script), ("build.gradle", "")]), project(&[]));
-    let (gradle, go) = (project.path().join(".cache/gradle"), home.path().join("moved"));
-    for directory in [&gradle.join("caches"), &gradle.join("native"), &home.path().join(".gradle"), &go] {
-        std::fs::create_dir_all(directory).unwrap();
+                [ $GRADLE_USER_HOME = $HOME/.gradle ]; [ $MAVEN_OPTS = -Duser.home=$HOME ]";
+    let (project, home) = (project(&[("test.sh", script)]), project(&[]));
+    for directory in [".gradle", ".m2", "moved"] {
+        std::fs::create_dir(home.path().join(directory)).unwrap();
     }
-    finish(labrys(project.path(), "sim -- sh test.sh").env("HOME", home.path()).env("GOCACHE", go))
-        .expect_code(0);
-    assert!(!gradle.join("init.d").exists());
+    let mut command = labrys(project.path(), "sim -- sh test.sh");
+    finish(command.env("HOME", home.path()).env("GOCACHE", home.path().join("moved"))).expect_code(0);
 }
 
 #[test]
-fn a_cached_pass_is_refused() {
-    for (line, option) in [
-        ("//:a    (cached) PASSED in 0.0s", "--nocache_test_results"),
-        ("> Task :app:test FROM-CACHE", "--rerun-tasks"),
-        ("> Task :e2eTest FROM-CACHE", "--rerun-tasks"),
+fn a_runner_that_may_use_its_cache_is_refused_on_both_testbeds() {
+    for (program, argument, option) in [
+        ("bazel", "test", "--nocache_test_results"),
+        ("java", "-Dorg.gradle.appname=gradlew", "--rerun-tasks"),
     ] {
-        let project = project(&[("output", line)]);
-        run(project.path(), "sim -- cat output").expect_code(USAGE).expect_words(&[option]);
+        // A shell stands in for the runner, and takes as long.
+        let script = format!("env -i ./{program} -c 'sleep 1; true' {argument} $1; true");
+        let project = project(&[("test.sh", &script)]);
+        std::os::unix::fs::symlink("/bin/sh", project.path().join(program)).unwrap();
+        for testbed in ["sim", "test"] {
+            run(project.path(), &format!("{testbed} -- sh test.sh"))
+                .expect_code(USAGE)
+                .expect_words(&[option]);
+            run(project.path(), &format!("{testbed} -- sh test.sh {option}")).expect_code(0);
+        }
     }
 }
 
 #[requires("gradle", "javac", "/usr/share/java/junit4.jar")]
 #[test]
 #[ignore = "takes over a minute: cargo xtask test --all"]
-fn gradle_runs_a_test_although_its_cache_has_the_result() {
+fn gradle_cannot_pass_a_test_from_its_cache() {
     let build = "apply plugin: 'java'
         sourceSets.test.java { srcDirs = ['.']; include 'ATest.java' }
         dependencies { testImplementation files('/usr/share/java/junit4.jar') }";
     let source = r#"public class ATest { @org.junit.Test public void a() { assert !new java.io.File("broken").exists(); } }"#;
-    let script = "gradle --gradle-user-home .home --offline --no-daemon --build-cache test";
+    let script = "gradle --gradle-user-home .home --offline --no-daemon --build-cache test $1";
     let project = project(&[
         ("build.gradle", build),
         ("settings.gradle", "rootProject.name = 'a'"),
@@ -262,7 +267,8 @@ fn gradle_runs_a_test_although_its_cache_has_the_result() {
     ]);
     finish(Command::new("sh").arg("test.sh").current_dir(project.path())).expect_code(0);
     std::fs::write(project.path().join("broken"), "").unwrap();
-    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(INVALID);
+    run(project.path(), "sim --seed 1 -- sh test.sh").expect_code(USAGE).expect_words(&["--rerun-tasks"]);
+    run(project.path(), "sim --seed 1 -- sh test.sh --rerun-tasks").expect_code(INVALID);
     let log = std::fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log"));
     assert!(log.unwrap().contains("ATest > a FAILED"));
 }

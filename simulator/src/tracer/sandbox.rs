@@ -268,11 +268,9 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
     }
     for (number, (inside, real)) in config.caches.iter().enumerate() {
         let layers = layers_of_cache(number);
-        for (name, file) in [("go-build", RERUN_GO_TESTS), (".gradle", RERUN_GRADLE_TESTS)] {
-            // A cache may appear at two paths, of which only one has the usual name.
-            if config.caches.iter().any(|(path, other)| other == real && path.ends_with(name)) {
-                add_file(&Path::new(&layers).join("lower"), &Path::new(&layers).join("changes"), file)?;
-            }
+        // A cache may appear at two paths, of which only one has the usual name.
+        if config.caches.iter().any(|(path, other)| other == real && path.ends_with("go-build")) {
+            expire_go_tests(&Path::new(&layers).join("changes"))?;
         }
         // Without its cache, a build only takes longer.
         let _ = mount_overlay(&format!("{layers}/lower"), &layers, inside);
@@ -285,44 +283,10 @@ fn mount_file_systems(config: &Config) -> io::Result<()> {
         .try_for_each(|name| std::fs::write(format!("/sys/devices/system/cpu/{name}"), &list))
 }
 
-/// A file for Go's cache. Results of tests from before this time do not count, even if a script sets its own
-/// `GODEBUG`.
-const RERUN_GO_TESTS: (&str, &str) = ("testexpire.txt", "9223372036854775807\n");
-
-/// A file for Gradle's home, which makes it run tests that have passed before.
-const RERUN_GRADLE_TESTS: (&str, &str) = (
-    "init.d/labrys.gradle",
-    "allprojects { tasks.withType(AbstractTestTask) { outputs.upToDateWhen { false }; outputs.cacheIf { false } } }\n",
-);
-
-/// Adds a file to the upper layer of an overlay.
-fn add_file(lower: &Path, upper: &Path, (name, content): (&str, &str)) -> io::Result<()> {
-    let (file, mut covered) = (upper.join(name), lower.join(name));
-    std::fs::create_dir_all(file.with_file_name(""))?;
-    // The new directory would hide a link of its name.
-    covered.pop();
-    if covered != lower && covered.is_symlink() && covered.is_dir() {
-        copy_tree(&covered.canonicalize()?, &file.with_file_name(""))?;
-    }
-    std::fs::write(file, content)
-}
-
-/// Returns the relative paths of Gradle's homes in the top two levels of a project that uses it, such as
-/// `.cache/gradle`.
-fn gradle_homes(project: &Path) -> Vec<PathBuf> {
-    const BUILD_FILES: [&str; 4] =
-        ["build.gradle", "build.gradle.kts", "settings.gradle", "settings.gradle.kts"];
-    if !BUILD_FILES.iter().any(|name| project.join(name).exists()) {
-        return Vec::new();
-    }
-    let entries = WalkDir::new(project).max_depth(2).sort_by_file_name().into_iter().flatten();
-    entries
-        .filter(|entry| {
-            entry.file_type().is_dir()
-                && ["caches", "native"].iter().all(|name| entry.path().join(name).is_dir())
-        })
-        .filter_map(|entry| Some(entry.path().strip_prefix(project).ok()?.to_owned()))
-        .collect()
+/// Makes Go ignore the results of tests in a cache, even if a script sets its own `GODEBUG`.
+fn expire_go_tests(cache: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(cache)?;
+    std::fs::write(cache.join("testexpire.txt"), format!("{}\n", i64::MAX))
 }
 
 fn layers_of_cache(number: usize) -> String {
@@ -346,9 +310,6 @@ fn mount_copy(here: &Path, config: &Config) -> io::Result<()> {
         let copy = Path::new(&upper).join(name);
         std::fs::create_dir_all(copy.with_file_name(""))?;
         std::fs::copy(Path::new(places::HERE).join(name), copy)?;
-    }
-    for home in gradle_homes(places::HERE.as_ref()) {
-        add_file(&Path::new(places::HERE).join(&home), &Path::new(&upper).join(home), RERUN_GRADLE_TESTS)?;
     }
     for name in config.hidden.iter().filter_map(|directory| directory.strip_prefix(here).ok()) {
         // A directory of the overlay would cover a link of the same name.

@@ -33,6 +33,7 @@ use super::race_points::BreakpointSource;
 use super::random::Streams;
 use super::sandbox::processors;
 use super::sys::{self, Breakpoints, ClockPage, Event, Registers, Tid, Until};
+use crate::caching_runner::CachingProcess;
 use crate::device::Notice;
 use crate::error::Doing;
 use crate::probe::{self, Branch, Probes};
@@ -126,6 +127,8 @@ pub struct World {
     pub watches_for_deadlock_since_ns: Option<i64>,
     /// The stack of each thread in the deadlock, if one was found.
     pub deadlock: Vec<Vec<probe::Frame>>,
+    /// See [`Request::CachingRunner`](crate::control::Request::CachingRunner).
+    pub caching_processes: Vec<CachingProcess>,
     pub first: Tid,
     /// The machine and the [`identity`] of the first program.
     pub controller: (Ipv4Addr, FileId),
@@ -193,6 +196,7 @@ impl World {
             is_standalone_command: false,
             watches_for_deadlock_since_ns: None,
             deadlock: Vec::new(),
+            caching_processes: Vec::new(),
             first,
             controller: (machine, program),
             probes: config.probes.clone(),

@@ -19,10 +19,10 @@ use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK, SIGKILL};
 use walkdir::WalkDir;
 
-use super::Cluster;
 use super::clients::python_path;
 use super::commands::{PREPARE_TIMEOUT, search_path};
 use super::traffic::Replies;
+use super::{Cluster, cached_results};
 use crate::config::invalid;
 use crate::under_test::image::ImageNode;
 use crate::under_test::node::{environment, shared_directory};
@@ -182,13 +182,7 @@ impl Cluster {
             environment(&self.system.description, &output, &variables),
         );
         refuse_idle(&words)?;
-        // In the sandbox every user is root, and Java takes the home directory from /etc/passwd.
-        if places::is_in_sandbox()
-            && let Ok(home) = std::env::var("HOME")
-            && Path::new(&home).join(".gradle/init.d/labrys.gradle").exists()
-        {
-            environment.insert(0, ("GRADLE_USER_HOME".to_owned(), format!("{home}/.gradle")));
-        }
+        set_home_for_java(&mut environment);
         if starts_tests_of_node(&words) {
             words.insert(1, NODE_CRASH_REPORTS.to_owned());
         }
@@ -205,7 +199,10 @@ impl Cluster {
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
         let replies = Replies::watch().context("watching for replies to the command")?;
-        let exit_code = exit_code(&mut command, host.as_ref(), execution.within)?;
+        let own_variable = format!("{HISTORIES_VARIABLE}={}", output.display());
+        let exit_code = cached_results::refuse_during(&own_variable, || {
+            exit_code(&mut command, host.as_ref(), execution.within)
+        })?;
         let has_replies = replies.have_come()?;
         let deadlock = if exit_code == Some(128 + SIGKILL) && control::is_inside() {
             log_deadlock(&log)?
@@ -215,7 +212,6 @@ impl Cluster {
         let text = fs::read(&log)?;
         // Reports show each log, so only a command that has failed keeps one of its own.
         if exit_code == Some(0) {
-            refuse_cached_pass(&String::from_utf8_lossy(&text))?;
             File::options()
                 .create(true)
                 .append(true)
@@ -299,37 +295,29 @@ impl Cluster {
 /// test only for the same value. So the tests run, whichever script starts them and wherever its cache is.
 fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> {
     const NAME: &str = "GODEBUG";
-    let described = environment.iter().rfind(|(name, _)| name == NAME).map(|(_, value)| value.clone());
-    let mut settings = Vec::from_iter(described.or_else(|| std::env::var(NAME).ok()));
+    let mut settings = Vec::from_iter(value_of(NAME, environment));
     settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
     Ok((NAME.to_owned(), settings.join(",")))
 }
 
-/// Refuses a command if Bazel or Gradle says that a test's result is from its cache. No variable prevents
-/// that, and their reports do not show it. So this has to parse their console output, which can lead to an
-/// error but never to a verdict.
-fn refuse_cached_pass(output: &str) -> Result<()> {
-    for line in output.lines() {
-        let task = line.strip_suffix(" FROM-CACHE").and_then(|path| path.rsplit(':').next());
-        // Projects name their own suites, such as `e2eTest`. These tools have such tasks too, which run no test.
-        let tools =
-            ["compile", "javaPreCompile", "checkstyle", "pmd", "spotbugs", "detekt", "lint", "kapt", "ksp"];
-        let is_test = |task: &str| {
-            (task == "test" || task.ends_with("Test")) && !tools.iter().any(|tool| task.starts_with(tool))
-        };
-        let remedy = if line.contains("(cached) PASSED") {
-            "Bazel the option --nocache_test_results"
-        } else if task.is_some_and(is_test) && !line.contains(":buildSrc:") {
-            "Gradle the option --rerun-tasks"
-        } else {
-            continue;
-        };
-        bail!(invalid(
-            "command",
-            format!("it printed `{}`, so a test did not run. Give {remedy}", line.escape_debug())
-        ));
+/// Returns the value that a command would get: the last in `environment`, or else ours.
+fn value_of(name: &str, environment: &[(String, String)]) -> Option<String> {
+    let described = environment.iter().rfind(|(other, _)| other == name).map(|(_, value)| value.clone());
+    described.or_else(|| std::env::var(name).ok())
+}
+
+/// Lets Gradle and Maven find their packages. In the sandbox every user is root, and Java takes the home
+/// directory from `/etc/passwd`.
+fn set_home_for_java(environment: &mut Vec<(String, String)>) {
+    let (true, Ok(home)) = (places::is_in_sandbox(), std::env::var("HOME")) else { return };
+    if Path::new(&home).join(".gradle").exists() {
+        environment.insert(0, ("GRADLE_USER_HOME".to_owned(), format!("{home}/.gradle")));
     }
-    Ok(())
+    // Maven splits this variable at blanks.
+    if Path::new(&home).join(".m2").exists() && !home.contains(' ') {
+        let others = value_of("MAVEN_OPTS", environment).unwrap_or_default();
+        environment.push(("MAVEN_OPTS".to_owned(), format!("-Duser.home={home} {others}")));
+    }
 }
 
 /// Appends the stacks of the threads in a deadlock to a log, if there was one. Returns the distinct places at which they waited.
@@ -367,8 +355,7 @@ fn pytest_options(
     if !words.iter().any(|word| is_pytest(word)) {
         return Ok(None);
     }
-    let described = environment.iter().find(|(name, _)| name == VARIABLE).map(|(_, value)| value.clone());
-    let others = described.or_else(|| std::env::var(VARIABLE).ok()).unwrap_or_default();
+    let others = value_of(VARIABLE, environment).unwrap_or_default();
     let option = format!("--junitxml={}/junit.xml", output.display());
     // With `-x` in a configuration file, a failed test that has a waiver would keep the other tests from
     // running.

@@ -3,6 +3,7 @@
 //! Each node is polled by its own task ([`Watcher`]), so a paused or partitioned node does not delay the others, and
 //! the leader is always known without a request. The logs are read at the end for whatever polling missed.
 
+mod cached_results;
 mod clients;
 mod commands;
 mod executions;

@@ -1,0 +1,55 @@
+//! Refuses a command whose tests may pass without running. See [`labrys_simulator::caching_runner`].
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use labrys_simulator::caching_runner::{CachingProcess, CachingRunner};
+use labrys_simulator::control;
+
+use crate::config::invalid;
+
+/// The simulator sees each program start, but real processes must be polled. This is well below the time
+/// that Bazel or Gradle takes to find that there is nothing to do.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Calls `run`, which runs a command. `variable` is a `NAME=value` that only this command has.
+pub(super) fn refuse_during<T>(variable: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
+    let (result, runner) = if control::is_inside() {
+        (run()?, control::caching_runner(variable))
+    } else {
+        let older = processes().context("listing processes")?;
+        std::thread::scope(|scope| {
+            let (running, end) = mpsc::channel();
+            let watcher = scope.spawn(move || poll(variable, &older, &end));
+            let result = run()?;
+            drop(running);
+            anyhow::Ok((result, watcher.join().expect("polling does not panic")))
+        })?
+    };
+    if let Some(runner) = runner.context("watching the processes of the command")? {
+        let option = runner.rerun_option();
+        let reason = format!(
+            "it starts {runner:?}, which skips tests that have passed before. Add {option} to each command line of {runner:?}"
+        );
+        bail!(invalid("command", reason));
+    }
+    Ok(result)
+}
+
+fn poll(variable: &str, older: &BTreeSet<i32>, end: &Receiver<()>) -> io::Result<Option<CachingRunner>> {
+    let runner_of = |pid: &i32| CachingProcess::inspect(*pid)?.runner_under(variable);
+    while end.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        if let Some(runner) = processes()?.difference(older).find_map(runner_of) {
+            return Ok(Some(runner));
+        }
+    }
+    Ok(None)
+}
+
+fn processes() -> io::Result<BTreeSet<i32>> {
+    let entries = std::fs::read_dir("/proc")?.flatten();
+    Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
+}
