@@ -38,7 +38,7 @@ pub use builtin::{catalog, declaration, inference, models, transactions, workloa
 pub use linearizable::removal;
 pub use run::{coverage, invariants, statistics};
 pub use support::delta;
-pub use types::{access, class, failure, initial, model, observer, spec, verdict};
+pub use types::{access, class, initial, model, observer, spec, verdict, violation};
 
 pub use builtin::catalog::ModelId;
 pub use builtin::transactions::Isolation;

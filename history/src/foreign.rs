@@ -15,6 +15,7 @@ pub(crate) struct Recorded {
     /// Whether a field says that the operation has succeeded, in a format in which none needs to.
     pub success: bool,
     pub expected: bool,
+    pub time_without_unit: bool,
 }
 
 impl Recorded {

@@ -273,6 +273,18 @@ impl<'a> Input<'a> {
     /// # Errors
     /// See [`ReadError`].
     pub fn read(&self, options: &ReadOptions) -> Result<ReadReport, ReadError> {
+        self.read_with_origins(options).map(|(report, _)| report)
+    }
+
+    /// Returns the offset of the record that the event with this index comes from. Parses the files again.
+    #[must_use]
+    pub fn offset_of_event(&self, index: u64, options: &ReadOptions) -> Option<usize> {
+        let (report, origins) = self.read_with_origins(options).ok()?;
+        let position = report.history.events().iter().position(|event| event.index == index)?;
+        Some(origins.get(position)?.offset)
+    }
+
+    fn read_with_origins(&self, options: &ReadOptions) -> Result<(ReadReport, Vec<Origin>), ReadError> {
         let used = Used::default();
         let mut reader = Reader::new(self, options, &used);
         let mut format = options.format;
@@ -309,12 +321,13 @@ impl<'a> Input<'a> {
             })?;
         }
         let warning = |Diagnostic { offset, message }| Warning { location: self.location(offset), message };
-        Ok(ReadReport {
+        let report = ReadReport {
             lines_are_events: self.files.len() == 1 && self.lines_are_events(&raw),
             history: History::from_validated(raw.events).ordered_by(order_by).with_source(source),
             warnings: warnings.into_iter().map(warning).collect(),
             format,
-        })
+        };
+        Ok((report, raw.origins))
     }
 
     fn lines_are_events(&self, raw: &RawEvents) -> bool {
@@ -437,6 +450,7 @@ impl<'a> Reader<'a> {
         }
         self.has_extras |= !event.extra().is_empty();
         self.has_reserved_clients |= !event.process.is_client() && event.kind != EventKind::Info;
+        self.source.lacks_time_unit |= recorded.time_without_unit;
         self.is_verbatim |= event.marks_run();
         self.raw.push(event, Origin { offset, recorded });
     }

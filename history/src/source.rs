@@ -11,6 +11,8 @@ pub struct Source {
     pub initial: Option<Value>,
     /// Number of events without a time. Their position is used instead.
     pub untimed: u64,
+    /// Whether the file has times without a unit, so that durations are a guess.
+    pub lacks_time_unit: bool,
     /// Whether the file gives only the order within each process. All processes are then concurrent.
     pub lacks_real_time: bool,
     /// Whether the file leaves open which operations are those of one client. The processes then only pair invocations with completions.

@@ -15,14 +15,14 @@ use crate::report::ReportError;
 
 /// Minimum number of invalid continuations with a fault, against none without it, for the fault to count as
 /// needed. If it made no difference, all five would fall on its side at most once in 32 times.
-const MIN_FAILURES: u64 = 5;
+const MIN_VIOLATIONS: u64 = 5;
 const PLOT_HEIGHT_PX: u32 = 240;
 
 /// The cause of a violation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
     /// The violation, as a sentence.
-    pub failure: String,
+    pub violation: String,
     /// When the violation became visible, or else the end of the run.
     pub shown_ns: u64,
     /// The faults that began before that, in order.
@@ -89,7 +89,7 @@ impl Suspect {
         match (self.with.failed, self.without) {
             _ if self.fails_without == Some(true) => Some(false),
             (_, Rate { failed: 1.., .. }) => Some(false),
-            (MIN_FAILURES.., Rate { runs, .. }) if runs >= self.with.runs => Some(true),
+            (MIN_VIOLATIONS.., Rate { runs, .. }) if runs >= self.with.runs => Some(true),
             _ => None,
         }
     }
@@ -207,7 +207,7 @@ impl Cause {
     pub(crate) fn section(&self, svg: &str) -> Markup {
         html! { section.plot #cause {
             h2 { "Cause" }
-            p { (shortened(&self.failure, 400)) }
+            p { (shortened(&self.violation, 400)) }
             p.soft {
                 "From runs that replay "
                 @if let Some(path) = &self.report { a href=(encoded_path(path)) { "a simulated run with this violation" } } @else { "this run" }

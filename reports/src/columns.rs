@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::describe::{self, display_key, display_name, shortened};
 use crate::excerpt::{self, FAULTS_LIMIT, Focus, Interval};
-use crate::facts::{Facts, REASON_LIMIT, outcome};
+use crate::facts::{Facts, REASON_LIMIT, outcome_index};
 use crate::faults::Fault;
 use crate::logs::Logs;
 use crate::proof::{Proof, Statement};
@@ -235,7 +235,7 @@ fn columns(facts: &Facts<'_>, held: &Held, functions: &[&str], keys: &BTreeMap<&
         }
         let f = functions.binary_search(&operation.f()).unwrap_or(0);
         columns.f.push(u32::try_from(f).unwrap_or(0));
-        columns.outcome.push(outcome(operation.completion()) as u8);
+        columns.outcome.push(outcome_index(operation.completion()) as u8);
         let key = operation.key().and_then(|key| keys.get(display_key(key).as_str()).copied());
         columns.key.push(key.unwrap_or(-1));
         columns.label.push(label);

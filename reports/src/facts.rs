@@ -17,6 +17,11 @@ use crate::violations::{Violation, key_text, violations};
 /// The order of outcomes in every table and plot.
 pub(crate) const OUTCOMES: [EventKind; 3] = [EventKind::Ok, EventKind::Fail, EventKind::Info];
 
+// Indices into `OUTCOMES`.
+pub(crate) const OK: usize = 0;
+pub(crate) const FAIL: usize = 1;
+pub(crate) const INFO: usize = 2;
+
 /// The built-in fault kinds, in the order of their colours in the palette.
 const FAMILIES: [&str; 11] = [
     "partition",
@@ -135,7 +140,9 @@ impl<'a> Facts<'a> {
         self.faults.iter().filter(overlaps).filter(|fault| fault.took_effect != Some(false)).collect()
     }
 
-    /// Returns the nodes that served the operations of `proof`, or that these further `events` of the evidence name.
+    /// Returns the nodes involved in a violation: those that served the operations of `proof`, and those
+    /// named by `events`, which are indices into the history. If the proof has no operations and the events
+    /// name no node, returns all nodes.
     pub fn nodes_of(&self, proof: &Proof, events: &[u64]) -> BTreeSet<String> {
         let served = proof.operations.iter().filter_map(|shown| self.nodes.serving(shown.position));
         let named = events.iter().filter_map(|index| self.inputs.history.event(*index)?.value.get("node"));
@@ -151,28 +158,28 @@ impl<'a> Facts<'a> {
     /// outlast it.
     pub fn earlier_faults(&self, proof: &Proof, nodes: &BTreeSet<String>) -> Vec<&Fault> {
         /// Older faults are less likely to matter, and would lengthen the summary.
-        const NAMED: usize = 3;
+        const MAX_EARLIER_FAULTS: usize = 3;
         let mut earlier = self.faults_during(0, proof.from_ns);
         earlier.retain(|fault| {
             fault.end_ns(u64::MAX) < proof.from_ns
                 && fault.nodes.iter().any(|node| nodes.contains(&display_name(node)))
         });
-        earlier.split_off(earlier.len().saturating_sub(NAMED))
+        earlier.split_off(earlier.len().saturating_sub(MAX_EARLIER_FAULTS))
     }
 
-    /// Returns the proof of the first non-linearizable partition, or else of the first other violation.
+    /// Returns the proof of the first non-linearizable sub-history, or else of the first other violation.
     pub fn first_proof(&self) -> Option<&Proof> {
         let other = self.statements.iter().find(|statement| statement.is_violation);
         self.violations.first().map(|violation| &violation.shown).or(other.map(|statement| &statement.proof))
     }
 
-    /// Returns the non-linearizable partition that every output leads with; `None` if another kind of evidence leads.
+    /// Returns the non-linearizable sub-history that every output leads with; `None` if another kind of evidence leads.
     pub fn leading_violation(&self) -> Option<&Violation<'a>> {
         let evidence = leading_check(self.inputs.verdict)?.violations().next();
         if let Some(Evidence::NonLinearizable(_)) = evidence { self.violations.first() } else { None }
     }
 
-    /// Returns the statement that every output leads with, unless a non-linearizable partition leads.
+    /// Returns the statement that every output leads with, unless a non-linearizable sub-history leads.
     pub fn leading_statement(&self) -> Option<&Statement<'a>> {
         self.statements.first().filter(|first| first.is_violation && self.leading_violation().is_none())
     }
@@ -220,11 +227,11 @@ impl<'a> Facts<'a> {
 }
 
 /// Returns the index of an outcome in [`OUTCOMES`].
-pub(crate) fn outcome(completion: Completion<'_>) -> usize {
+pub(crate) fn outcome_index(completion: Completion<'_>) -> usize {
     match completion {
-        Completion::Ok { .. } => 0,
-        Completion::Fail { .. } => 1,
-        Completion::Info { .. } => 2,
+        Completion::Ok { .. } => OK,
+        Completion::Fail { .. } => FAIL,
+        Completion::Info { .. } => INFO,
     }
 }
 
@@ -233,7 +240,7 @@ fn functions(operations: &[Operation]) -> BTreeMap<String, FunctionFacts> {
     for operation in operations {
         let empty = || FunctionFacts { outcomes: [0; 3], latency_us: histogram() };
         let function = functions.entry(operation.f().to_owned()).or_insert_with(empty);
-        function.outcomes[outcome(operation.completion())] += 1;
+        function.outcomes[outcome_index(operation.completion())] += 1;
         if let Completion::Ok { time_ns, .. } = operation.completion() {
             function.latency_us.saturating_record(time_ns.saturating_sub(operation.invoke_time_ns()) / 1_000);
         }
@@ -264,12 +271,12 @@ fn keys(operations: &[Operation], verdict: &Verdict) -> Vec<KeyFacts> {
             keys[at].operations += 1;
         }
     }
-    for partition in verdict.checks.iter().flat_map(|check| &check.partitions) {
-        let Some(text) = key_text(&partition.key) else { continue };
+    for sub_history in verdict.checks.iter().flat_map(|check| &check.partitions) {
+        let Some(text) = key_text(&sub_history.key) else { continue };
         let at = position(text, &mut keys);
-        if keys[at].validity < Some(partition.validity) {
-            keys[at].validity = Some(partition.validity);
-            keys[at].reason = shortened(&partition.reason, REASON_LIMIT);
+        if keys[at].validity < Some(sub_history.validity) {
+            keys[at].validity = Some(sub_history.validity);
+            keys[at].reason = shortened(&sub_history.reason, REASON_LIMIT);
         }
     }
     keys

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use plotters::prelude::*;
 
-use crate::facts::{Facts, OUTCOMES, histogram, outcome};
+use crate::facts::{FAIL, Facts, INFO, OK, OUTCOMES, histogram, outcome_index};
 use crate::plots::{
     Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, WIDTH_PX, chart, draw_lines, picture, rounded, seconds,
     seconds_range, text,
@@ -29,6 +29,7 @@ const QUANTILES: [(f64, &str); 4] = [(0.5, "median"), (0.95, "p95"), (0.99, "p99
 struct Point {
     seconds: f64,
     milliseconds: f64,
+    /// An index into [`OUTCOMES`].
     outcome: usize,
 }
 
@@ -36,6 +37,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<String, ReportError> {
     let points = points(facts);
     let range = latency_range(&points);
     let height_px = SCATTER_HEIGHT_PX + QUANTILES_HEIGHT_PX;
+    // The text for screen readers.
     let description = "every operation by outcome, quantiles of the successful ones below, faults shaded";
     picture("latency", height_px, "Latency over time", description, |area| {
         let (above, below) = area.split_vertically(SCATTER_HEIGHT_PX);
@@ -50,7 +52,7 @@ fn points(facts: &Facts<'_>) -> Vec<Point> {
         Some(Point {
             seconds: seconds(operation.invoke_time_ns()),
             milliseconds: (end_ns.saturating_sub(operation.invoke_time_ns()) as f64 / 1e6).max(0.001),
-            outcome: outcome(operation.completion()),
+            outcome: outcome_index(operation.completion()),
         })
     });
     completed.collect()
@@ -75,14 +77,14 @@ fn downsampled(
     range: &std::ops::Range<f64>,
 ) -> Vec<Point> {
     let duration = seconds_range(facts).end;
-    let height = (range.end / range.start).log10();
+    let decades = (range.end / range.start).log10();
     let mut cell_px = 1.5;
     loop {
         let (columns, rows) = (f64::from(WIDTH_PX) / cell_px, f64::from(SCATTER_HEIGHT_PX) / cell_px);
         let mut cells: BTreeMap<(u32, u32), Point> = BTreeMap::new();
         for point in points.iter().filter(|point| point.outcome == outcome) {
             let x = (point.seconds / duration * columns) as u32;
-            let y = ((point.milliseconds / range.start).log10() / height * rows) as u32;
+            let y = ((point.milliseconds / range.start).log10() / decades * rows) as u32;
             let kept = cells.entry((x, y)).or_insert(*point);
             if kept.milliseconds < point.milliseconds {
                 *kept = *point;
@@ -112,14 +114,14 @@ fn scatter(
 ) -> Result<(), Error> {
     let panel = Panel { title: "Latency of each operation", label: milliseconds_text, is_bottom: false };
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;
-    let of = |outcome: usize| {
+    let coordinates = |outcome: usize| {
         let points = downsampled(points, outcome, facts, range).into_iter();
         points.map(|point| (point.seconds, point.milliseconds))
     };
     let [ok, fail, info] = OUTCOME_COLOURS;
-    chart.draw_series(of(1).map(|at| Cross::new(at, 2, fail.mix(0.8).stroke_width(1))))?;
-    chart.draw_series(of(0).map(|at| Circle::new(at, 1, ok.mix(0.8).filled())))?;
-    chart.draw_series(of(2).map(|at| TriangleMarker::new(at, 4, info.filled())))?;
+    chart.draw_series(coordinates(FAIL).map(|at| Cross::new(at, 2, fail.mix(0.8).stroke_width(1))))?;
+    chart.draw_series(coordinates(OK).map(|at| Circle::new(at, 1, ok.mix(0.8).filled())))?;
+    chart.draw_series(coordinates(INFO).map(|at| TriangleMarker::new(at, 4, info.filled())))?;
     outcome_legend(area, points)
 }
 
@@ -130,8 +132,8 @@ fn outcome_legend(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
         let number = points.iter().filter(|point| point.outcome == position).count();
         let colour = OUTCOME_COLOURS[position];
         match position {
-            0 => area.draw(&Circle::new((x, 18), 3, colour.filled()))?,
-            1 => area.draw(&Cross::new((x, 18), 4, colour.stroke_width(1)))?,
+            OK => area.draw(&Circle::new((x, 18), 3, colour.filled()))?,
+            FAIL => area.draw(&Cross::new((x, 18), 4, colour.stroke_width(1)))?,
             _ => area.draw(&TriangleMarker::new((x, 18), 5, colour.filled()))?,
         }
         let caption = format!("{name} ({})", crate::describe::count(number as u64));
@@ -145,7 +147,7 @@ fn outcome_legend(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
 fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
     let window_ns = (facts.end_ns / WINDOWS).max(1);
     let mut windows: BTreeMap<u64, hdrhistogram::Histogram<u64>> = BTreeMap::new();
-    for operation in facts.operations.iter().filter(|operation| outcome(operation.completion()) == 0) {
+    for operation in facts.operations.iter().filter(|operation| outcome_index(operation.completion()) == OK) {
         let Some(end_ns) = operation.completion().time_ns() else { continue };
         let latency_us = end_ns.saturating_sub(operation.invoke_time_ns()) / 1_000;
         let window = windows.entry(operation.invoke_time_ns() / window_ns).or_insert_with(histogram);

@@ -151,7 +151,7 @@ fn describe(event: &Event, seen: Observation) -> Option<String> {
         | Core(_)
         | InboundCut(_)
         | FinalReads { .. }
-        | Finding { .. }
+        | CheckResult { .. }
         | Other => format!("{f}: {}", unquoted(&event.value)),
     })
 }

@@ -12,7 +12,7 @@ use maud::{Markup, PreEscaped, html};
 
 use crate::describe::{self, Times, clean, display_key, display_name, shortened, wrapped};
 use crate::excerpt::{self, FAULTS_LIMIT};
-use crate::facts::{Facts, outcome};
+use crate::facts::{Facts, outcome_index};
 use crate::faults::Fault;
 use crate::plots::{hex, px, shade, step};
 use crate::proof::{Part, Proof, Statement};
@@ -72,7 +72,7 @@ struct Bar<'a> {
 
 impl Bar<'_> {
     fn classes(&self) -> String {
-        let outcome = ["lt-ok", "lt-fail", "lt-info"][outcome(self.operation.completion())];
+        let outcome = ["lt-ok", "lt-fail", "lt-info"][outcome_index(self.operation.completion())];
         let role = match self.role {
             Role::Offending => "lt-unplaceable",
             Role::Candidate => "lt-candidate",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use plotters::coord::types::RangedCoordf64;
 
 use crate::describe::{count, shortened};
-use crate::facts::{Facts, OUTCOMES, outcome};
+use crate::facts::{Facts, OK, OUTCOMES, outcome_index};
 use crate::plots::{
     Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, seconds, seconds_range,
     step,
@@ -71,7 +71,7 @@ fn by_outcome(facts: &Facts<'_>) -> Vec<Line> {
         name: format!("{} ({})", OUTCOMES[position], count(totals[position])),
         colour: OUTCOME_COLOURS[position],
         dash: dashes[position],
-        points: rate(facts, |operation| outcome(operation.completion()) == position),
+        points: rate(facts, |operation| outcome_index(operation.completion()) == position),
     };
     (0..OUTCOMES.len()).map(line).collect()
 }
@@ -83,7 +83,9 @@ fn by_function(facts: &Facts<'_>) -> Vec<Line> {
         name: format!("{} ({})", shortened(name, 16), count(function.outcomes[0])),
         colour: LINES[position % LINES.len()],
         dash: None,
-        points: rate(facts, |operation| *operation.f() == **name && outcome(operation.completion()) == 0),
+        points: rate(facts, |operation| {
+            *operation.f() == **name && outcome_index(operation.completion()) == OK
+        }),
     };
     functions.into_iter().take(FUNCTIONS_LIMIT).enumerate().map(line).collect()
 }

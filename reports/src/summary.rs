@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::invariants::RUN_COMPLETED;
 use labrys_checker::statistics::Statistics;
 use labrys_checker::verdict::{
     Broken, CheckVerdict, Evidence, ExplanationPart, IsolationAnomaly, NonLinearizable, Validity, Verdict,
 };
+use labrys_checker::violation::{self, ViolationId};
 use labrys_checker::{Checker as _, coverage};
 use labrys_history::Operation;
 use labrys_sanitize::text;
@@ -272,26 +272,26 @@ fn other_anomalies(out: &mut String, facts: &Facts<'_>) {
     let verdict = facts.inputs.verdict;
     let Some(leading) = leading_check(verdict) else { return };
     let leading = match leading.violations().next() {
-        Some(evidence) => FailureId::of_evidence(leading, evidence),
-        None => FailureId::of_checker(&leading.checker),
+        Some(evidence) => ViolationId::of_evidence(leading, evidence),
+        None => ViolationId::of_checker(&leading.checker),
     };
-    let mut others = Failure::all(verdict);
-    others.retain(|failure| failure.id != leading);
+    let mut others = violation::Violation::all(verdict);
+    others.retain(|violation| violation.id != leading);
     if others.is_empty() {
         return;
     }
     out.push_str("\nAlso found\n");
     let (shown, rest) = others.split_at(others.len().min(ANOMALIES_SHOWN));
-    for failure in shown {
+    for violation in shown {
         let summary =
-            if failure.id.anomaly.is_some() { failure.message.clone() } else { failure.to_string() };
+            if violation.id.anomaly.is_some() { violation.message.clone() } else { violation.to_string() };
         let _ = writeln!(out, "  {}", one_line(&summary));
     }
     if !rest.is_empty() {
-        let name = |id: &FailureId| {
+        let name = |id: &ViolationId| {
             display_name(id.name.as_deref().or(id.anomaly.map(|it| it.name())).unwrap_or(&id.checker))
         };
-        let names: Vec<String> = rest.iter().map(|failure| name(&failure.id)).collect();
+        let names: Vec<String> = rest.iter().map(|violation| name(&violation.id)).collect();
         let _ = writeln!(out, "  and {}", shortened(&names.join(", "), REASON_LIMIT));
     }
 }
@@ -410,8 +410,12 @@ pub(crate) fn statement(broken: &Broken) -> String {
 }
 
 fn exercised(out: &mut String, facts: &Facts<'_>) {
-    let _ =
-        writeln!(out, "\nOperations and faults (the history spans {})", facts.times.duration(facts.end_ns));
+    let has_unit = !facts.inputs.history.source().lacks_time_unit;
+    out.push_str("\nOperations and faults");
+    if has_unit {
+        let _ = write!(out, " (the history spans {})", facts.times.duration(facts.end_ns));
+    }
+    out.push('\n');
     let names = facts.functions.keys().chain(&facts.fault_kinds);
     let width = names.map(|name| display_name(name).chars().count()).max().unwrap_or(0);
     for (name, function) in &facts.functions {
@@ -421,7 +425,7 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
             .map(|(outcome, number)| format!("{:>9} {outcome}", count(number)))
             .collect();
         let _ = write!(out, "  {:width$} {}", display_name(name), counts.join(" "));
-        if function.outcomes[0] > 0 && facts.times == Times::Measured {
+        if function.outcomes[0] > 0 && has_unit && facts.times == Times::Measured {
             let [median, high] =
                 [0.5, 0.99].map(|quantile| format_latency(function.latency_us.value_at_quantile(quantile)));
             let _ = write!(out, "   median {median}, p99 {high}");

@@ -272,7 +272,7 @@ fn the_index_sorts_filters_and_groups_runs() {
     };
     let runs: Vec<RunSummary> = (1..=1_000).map(summary).collect();
     let mut page = Opened::page(&index(HOSTILE, &runs, Links::Files), 1400);
-    assert_eq!(page.browser.text("td.seed"), "7", "failures come first");
+    assert_eq!(page.browser.text("td.seed"), "7", "invalid runs come first");
     assert_eq!(page.browser.evaluate("$$('a[href]').every(link => link.protocol == 'file:')"), true);
     for first in ["1", "1000"] {
         page.browser.click(".runs th:nth-child(8) button");

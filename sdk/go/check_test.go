@@ -162,7 +162,7 @@ func expectWords(t *testing.T, text string, words ...string) {
 	}
 }
 
-func TestAFailureShowsTheCounterexampleAndTheTimeline(t *testing.T) {
+func TestAViolationShowsTheCounterexampleAndTheTimeline(t *testing.T) {
 	for _, padding := range []int{0, 2000} {
 		history := []Operation{enqueue(71, 0, 1), enqueue(72, 2, 3)}
 		for now := int64(0); now < int64(padding); now++ {

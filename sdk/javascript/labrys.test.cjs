@@ -70,3 +70,10 @@ test("a failed cas is not an observation", () =>
     await history.operation("cas", { key: "x", value: [1, 2] }, (op) => op.fail());
     await history.operation("read", { key: "x" }, (op) => (op.result = 1));
   }));
+
+test("a total that equals the argument is not taken for an echo", () =>
+  expect(254, async (history) => {
+    await history.operation("increment", { key: "x", value: 1 }, () => 1);
+    await history.operation("increment", { key: "x", value: 1 }, () => 1);
+    await history.operation("read", { key: "x" }, () => 2);
+  }));

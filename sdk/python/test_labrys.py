@@ -109,6 +109,13 @@ class Recorded(unittest.TestCase):
         with self.assertRaisesRegex(labrys.Error, "unknown model"):
             labrys.check(self.history, model="nothing")
 
+    def test_a_total_that_equals_the_argument_is_a_result(self):
+        for total, expected in [(1, "unknown"), (2, "valid"), (1, "invalid")]:
+            with self.history.operation("increment", "x", 1) as op:
+                op.result = total
+            self.assertRaisesRegex(labrys.Error, "increment-and-get", check, self.history, "counter")
+            self.assertEqual(validity(self.history, "counter", function="increment=increment-and-get"), expected)
+
     def test_bytes_are_refused_with_a_hint(self):
         with self.assertRaisesRegex(TypeError, r"read.* b'1'.*value\.decode\(\)"):
             with self.history.operation("read", "x") as op:
@@ -177,7 +184,7 @@ class Models(unittest.TestCase):
                 seen.extend(operations)
                 return []
 
-        self.assertEqual(validity(history, Spy), "valid")
+        self.assertEqual(validity(history, Spy, allow_vacuous=True), "valid")
         self.assertEqual([*map(parts, seen)], [*map(parts, history)])
         self.assertEqual([*step(1, Op("read", result=1)), *step(2, Op("read", result=1)), *step(3, Op("read", unknown=True))], [1, 3])
 
@@ -254,7 +261,7 @@ class Models(unittest.TestCase):
         history = [Op("write", value=1), Op("read", result=2)]
         for mistaken in [model(lambda value: (True, value), lambda ok, state: (ok, state)), model(lambda value: value, lambda ok, _: ok)]:
             self.assertRaisesRegex(labrys.Error, "Yield only the next state", check, history, mistaken)
-        self.assertTrue(check(history, model(lambda value: (True, value), lambda _, state: (False, state[1]))))
+        self.assertTrue(check(history, model(lambda value: (True, value), lambda _, state: (False, state[1])), allow_vacuous=True))
 
     def test_a_model_stops_running_after_the_time_limit(self):
         stopped = threading.Event()

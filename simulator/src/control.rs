@@ -90,7 +90,7 @@ pub enum Request {
     KilledByTrap(i32),
     /// Declares that the nodes run a standalone command, such as a test suite, and not a server. Each process
     /// then gets breakpoints as soon as it creates a thread, instead of after a minimum age.
-    SlowFromTheStart,
+    StandaloneCommand,
     /// Enables deadlock detection for the processes that nodes start from now on. The caller guarantees that
     /// nothing external will wake them. If they all block indefinitely, they get SIGKILL.
     WatchForDeadlock,
@@ -145,9 +145,9 @@ pub enum Impairment {
 #[serde(default)]
 pub struct Degradation {
     /// The minimum extra latency.
-    pub least_us: u64,
+    pub min_us: u64,
     /// The maximum extra latency.
-    pub most_us: u64,
+    pub max_us: u64,
     /// The time over which the extra latency ramps up from zero.
     pub growth_us: u64,
     /// The bandwidth, or 0 for no limit.

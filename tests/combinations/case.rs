@@ -23,7 +23,7 @@ const ATTEMPTS: usize = 3_000;
 
 /// What a test has covered and found.
 #[derive(Default)]
-pub struct Findings {
+pub struct Results {
     /// The [labels](label) of the choices that were tested, each with the verdict of its history.
     pub covered: BTreeSet<(String, bool)>,
     /// The kinds of advice that were followed.
@@ -41,7 +41,7 @@ pub struct Case<'s> {
     origin: String,
     draw: Draw,
     pub history: History,
-    findings: &'s mut Findings,
+    results: &'s mut Results,
 }
 
 fn draw(subject: &Subject, start: Start, is_valid: bool, seed: Seed) -> Draw {
@@ -170,7 +170,7 @@ impl<'s> Case<'s> {
         (start, is_valid): (Start, bool),
         seed: Seed,
         origin: String,
-        findings: &'s mut Findings,
+        results: &'s mut Results,
     ) -> Option<Case<'s>> {
         for attempt in 0..ATTEMPTS {
             // Some choices admit no history with this verdict, so they change now and then.
@@ -185,18 +185,18 @@ impl<'s> Case<'s> {
                 if draw.chance(0.3) {
                     report_absence_as_error(&mut history);
                 }
-                return Some(Case { subject, origin, draw, history, findings });
+                return Some(Case { subject, origin, draw, history, results });
             }
         }
         let failure = format!(
             "FAILED {origin}: the generator found no history with the start {start:?} and validity {is_valid}\n"
         );
-        findings.failures.push(failure);
+        results.failures.push(failure);
         None
     }
 
     fn cover(&mut self, dimension: &str, choice: impl Debug) {
-        self.findings.covered.insert((label(dimension, choice), self.history.is_valid));
+        self.results.covered.insert((label(dimension, choice), self.history.is_valid));
     }
 
     fn any(&self, has: impl Fn(&Operation) -> bool) -> bool {
@@ -242,7 +242,7 @@ impl<'s> Case<'s> {
     fn try_with(&mut self, files: &Files, act: impl FnOnce(&mut User) -> Result<(), Complaint>) {
         let mut user = User::with(files);
         let result = act(&mut user);
-        self.findings.followed.append(&mut user.followed);
+        self.results.followed.append(&mut user.followed);
         let Err(complaint) = result else { return };
         let is_named = |path: &String| complaint.contains(path.split('/').next().unwrap());
         let texts = files.iter().filter(|(path, _)| is_named(path));
@@ -250,7 +250,7 @@ impl<'s> Case<'s> {
             .filter_map(|(path, content)| Some(format!("--- {path}\n{}", str::from_utf8(content).ok()?)));
         let (origin, texts) = (&self.origin, texts.collect::<String>());
         let directory = user.directory.keep();
-        self.findings
+        self.results
             .failures
             .push(format!("FAILED {origin}: {complaint}in {}\n{texts}", directory.display()));
     }

@@ -39,7 +39,7 @@ use std::{env, thread};
 
 use labrys_seed::Seed;
 
-use case::{Case, Findings, label};
+use case::{Case, Results, label};
 use data::Shape;
 use habits::{Layout, Quirk};
 use history::{Keys, Outcome, Start};
@@ -90,12 +90,12 @@ fn seeds(subject: &Subject, count: usize) -> Range<usize> {
 }
 
 /// Generates and checks one history of `subject`. Consecutive seeds take turns with the verdicts and the starts.
-fn check(subject: &Subject, seed: usize, findings: &mut Findings) {
+fn check(subject: &Subject, seed: usize, results: &mut Results) {
     let name = subject.name();
     let origin = format!("LABRYS_COMBINATION={name}/{seed}");
     let start = subject.starts[(seed / 2 + name.len()) % subject.starts.len()];
     let (wanted, random) = ((start, seed.is_multiple_of(2)), Seed(seed as u64).fork(&name));
-    let Some(mut case) = Case::generate(subject, wanted, random, origin, findings) else { return };
+    let Some(mut case) = Case::generate(subject, wanted, random, origin, results) else { return };
     case.check_in_every_style();
     if seed.is_multiple_of(SPACING) {
         case.check_as_a_user_has_it();
@@ -106,21 +106,21 @@ fn check(subject: &Subject, seed: usize, findings: &mut Findings) {
 }
 
 /// Checks the histories on all cores.
-fn check_all(histories: &[(&Subject, usize)]) -> Findings {
+fn check_all(histories: &[(&Subject, usize)]) -> Results {
     let queue = Mutex::new(histories.iter());
     let next = || queue.lock().unwrap().next();
     let work = || {
-        let mut findings = Findings::default();
+        let mut results = Results::default();
         while let Some((subject, seed)) = next() {
-            check(subject, *seed, &mut findings);
+            check(subject, *seed, &mut results);
         }
-        findings
+        results
     };
-    let mut all = Findings::default();
+    let mut all = Results::default();
     thread::scope(|scope| {
         let workers: Vec<_> =
             (0..thread::available_parallelism().unwrap().get()).map(|_| scope.spawn(work)).collect();
-        for Findings { covered, followed, failures } in
+        for Results { covered, followed, failures } in
             workers.into_iter().map(|worker| worker.join().unwrap())
         {
             all.covered.extend(covered);
@@ -133,7 +133,7 @@ fn check_all(histories: &[(&Subject, usize)]) -> Findings {
 }
 
 /// Returns the choices that were not tested with both a valid and an invalid history, and the advice that was never followed.
-fn gaps(subjects: &[Subject], findings: &Findings) -> Vec<String> {
+fn gaps(subjects: &[Subject], results: &Results) -> Vec<String> {
     fn labels<T: Debug>(dimension: &str, choices: impl IntoIterator<Item = T>) -> Vec<String> {
         choices.into_iter().map(|choice| label(dimension, choice)).collect()
     }
@@ -150,8 +150,8 @@ fn gaps(subjects: &[Subject], findings: &Findings) -> Vec<String> {
         labels("detected", [false, true]),
     ];
     let required = choices.concat().into_iter().flat_map(|label| [(label.clone(), false), (label, true)]);
-    let uncovered = required.filter(|choice| !findings.covered.contains(choice));
-    let unfollowed = ADVICE.iter().filter(|advice| !findings.followed.contains(**advice));
+    let uncovered = required.filter(|choice| !results.covered.contains(choice));
+    let unfollowed = ADVICE.iter().filter(|advice| !results.followed.contains(**advice));
     uncovered
         .map(|(label, is_valid)| format!("{label} with validity {is_valid}"))
         .chain(unfollowed.map(ToString::to_string))
@@ -175,9 +175,9 @@ fn every_combination_gets_the_verdict_of_the_oracle() {
         histories.extend(seeds(subject, count).filter(is_wanted).map(|seed| (subject, seed)));
     }
     assert!(!histories.is_empty(), "there is no subject {only:?}");
-    let findings = check_all(&histories);
+    let results = check_all(&histories);
     let (failures, gaps) =
-        (&findings.failures, if only.is_none() { gaps(&subjects, &findings) } else { Vec::new() });
+        (&results.failures, if only.is_none() { gaps(&subjects, &results) } else { Vec::new() });
     assert!(
         failures.is_empty() && gaps.is_empty(),
         "\n{}\n{} failures in {} histories. Not tested: {gaps:?}",

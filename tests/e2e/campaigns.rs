@@ -85,7 +85,7 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
 }
 
 #[test]
-fn concurrent_repetitions_count_the_failures_and_show_the_first() {
+fn concurrent_repetitions_count_the_invalid_runs_and_show_the_first() {
     let directory = tempfile::tempdir().unwrap();
     let options =
         "--defect follower-read --fail-fast --time-limit 600s --nemesis none --seed 5 --repeat 2 --jobs 2";

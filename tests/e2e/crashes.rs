@@ -1,4 +1,4 @@
-//! Two different crashes are two failures, and two occurrences of one crash are one.
+//! Two different crashes are two violations, and two occurrences of one crash are one.
 #![cfg(target_arch = "x86_64")]
 
 use std::fs;
@@ -37,12 +37,12 @@ fn a_known_crash_does_not_hide_another_from_the_gate() {
     fs::write(home.join("db.toml"), format!("{CAMPAIGN}nemesis = ['none']")).unwrap();
     let name = |word: &str| format!("db/no-crashes/node-crash/valueerror-order-is-{word}");
     let waiver = format!("['{}']\nsince = 2000-01-01\nticket = '1'\nexpires = 9999-12-31", name("lost"));
-    fs::write(home.join("findings.toml"), waiver).unwrap();
+    fs::write(home.join("waivers.toml"), waiver).unwrap();
     let gate = run(home, "gate db.toml --seed 32 --test-count 4 --json").expect_code(INVALID);
     let summary = &gate.expect_words(&["Node crash: ValueError: order "]).json()["summary"];
-    let failures = summary["violations"].as_object().unwrap();
+    let violations = summary["violations"].as_object().unwrap();
     let statuses: Vec<(String, Value)> =
-        failures.iter().map(|(name, kind)| (name.clone(), kind["status"].clone())).collect();
+        violations.iter().map(|(name, kind)| (name.clone(), kind["status"].clone())).collect();
     assert_eq!(statuses, [(name("lost"), "known".into()), (name("unpaid"), "new".into())], "{summary:#}");
 }
 

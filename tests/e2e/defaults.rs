@@ -52,7 +52,7 @@ fn twenty_default_runs_find_each_planted_bug_and_nothing_else() {
 
 #[requires("python3")]
 #[test]
-fn a_failure_is_labelled_only_if_it_needs_its_clock_step() {
+fn a_violation_is_labelled_only_if_it_needs_its_clock_step() {
     let store = store(ONE_NODE);
     let faults = "faults = [
         { at-ms = 300, duration-ms = 2600, kind = 'clock', target = 'all', change = { behind-ms = 3600000 } },
@@ -83,7 +83,7 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
     let known = "summary = 'a stale lock'\nreport = 'https://example.org/7'\nfixed-in = '2.0'\n";
     fs::create_dir(store.path().join("bugs")).unwrap();
     for (name, with) in [("BUG-6", "No space left"), ("BUG-7", "^mkdir.*File exists$")] {
-        let signature = format!("signature = {{ failure = 'node-crash', with = ['{with}'] }}");
+        let signature = format!("signature = {{ violation = 'node-crash', with = ['{with}'] }}");
         fs::write(store.path().join(format!("bugs/{name}.toml")), format!("{known}{signature}")).unwrap();
     }
     let line = "sim --system . --jobs 1 --test-count 2 --keep-going --time-limit 1s --rate 50 --nemesis final-kill:all";

@@ -1,4 +1,4 @@
-//! Replaying a recorded failure with a changed system.
+//! Replaying a recorded violation with a changed system.
 #![cfg(target_arch = "x86_64")]
 
 use std::fs;
@@ -18,9 +18,9 @@ const NODE: &str = r#"
 #include <sys/random.h>
 #include <unistd.h>
 int main(void) {
-    unsigned lot, yes = 1, key;
-    getrandom(&lot, sizeof lot, 0);
-    dprintf(2, "lot %u\n", lot);
+    unsigned draw, yes = 1, key;
+    getrandom(&draw, sizeof draw, 0);
+    dprintf(2, "draw %u\n", draw);
     int file = open("values", O_RDWR | O_CREAT | (DURABLE ? 0 : O_TRUNC), 0600), server = socket(AF_INET, SOCK_STREAM, 0);
     setsockopt(server, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
     bind(server, (void *)&(struct sockaddr_in){AF_INET, htons(8080)}, sizeof(struct sockaddr_in)), listen(server, 9);
@@ -64,7 +64,7 @@ fn only_a_real_fix_is_called_fixed_and_the_gate_keeps_it_so() {
 
     // This hides the bug from the one seed, as a change of the schedule can.
     let log = fs::read_to_string(home.join("failed/nodes/n1/system.log")).unwrap();
-    let lucky = format!("lot == {}u", log.rsplit("lot ").next().unwrap().trim());
+    let lucky = format!("draw == {}u", log.rsplit("draw ").next().unwrap().trim());
     compile(home, &lucky);
     fs::copy(home.join("failed/test.toml"), home.join("alone.toml")).unwrap();
     run(home, "sim alone.toml").expect_code(INVALID).expect_words(&["not fixed: failed in 1 of"]);
@@ -96,8 +96,8 @@ fn a_replay_whose_fault_meets_no_operation_is_still_varied() {
     };
     assert!((1..=30).any(misses));
     let missed = fs::read_to_string(home.join("labrys-runs/latest/test.toml")).unwrap();
-    let failure = "failure = { checker = 'linearizable', failed = 8, runs = 8 }";
-    fs::write(home.join("lost.toml"), format!("{failure}\n{missed}")).unwrap();
+    let violation = "violation = { checker = 'linearizable', failed = 8, runs = 8 }";
+    fs::write(home.join("lost.toml"), format!("{violation}\n{missed}")).unwrap();
     // `fix::tests` has the rest with a fake runner, so a day's run ends at the decision whether to vary.
     run(home, "sim lost.toml --check-time-limit 100s")
         .expect_code(UNKNOWN)

@@ -16,7 +16,7 @@ use crate::common::{
     ENVIRONMENT, INVALID, IS_FULL_SIZE, Process, binary, command, eventually, finish, free_port, labrys,
     root, run,
 };
-use crate::sweeps::{ONCE, service_with_known_failure, swept};
+use crate::sweeps::{ONCE, service_with_known_violation, swept};
 
 /// Two campaigns that differ only in a limit, which every run exceeds.
 const GATE: &str = r#"
@@ -56,17 +56,17 @@ fn gate(directory: &Path, code: i32, options: &str) -> Value {
     summary(directory, code, &format!("gate gate.toml --seed {SEED} {options}"))
 }
 
-/// Records the failures of `summary` as waivers.
+/// Records the violations of `summary` as waivers.
 fn write_waivers(directory: &Path, summary: &Value, expires: &str) {
     let signatures = summary["violations"].as_object().unwrap().keys();
     let waiver = |signature: &String| {
         format!("[\"{signature}\"]\nsince = 2000-01-01\nticket = \"12\"\nexpires = {expires}\n")
     };
-    fs::write(directory.join("findings.toml"), signatures.map(waiver).collect::<String>()).unwrap();
+    fs::write(directory.join("waivers.toml"), signatures.map(waiver).collect::<String>()).unwrap();
 }
 
 #[test]
-fn new_and_expired_failures_fail_the_gate_and_known_ones_are_only_counted() {
+fn new_and_expired_violations_fail_the_gate_and_known_ones_are_only_counted() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     fs::write(directory.join("gate.toml"), GATE).unwrap();
@@ -214,8 +214,8 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
 
 #[requires("nats-server", "redis-server")]
 #[test]
-fn a_worker_sweeps_its_shard_past_a_known_failure() {
-    let service = service_with_known_failure(ONCE);
+fn a_worker_sweeps_its_shard_past_a_known_violation() {
+    let service = service_with_known_violation(ONCE);
     let (service, elsewhere, port) = (service.path(), tempfile::tempdir().unwrap(), free_port());
     let _server = start_nats(elsewhere.path(), port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
@@ -279,7 +279,7 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
 
 #[requires("nats-server", "/usr/bin/python3")]
 #[test]
-fn a_failure_that_a_worker_finds_replays_from_the_submitters_copy() {
+fn a_violation_that_a_worker_finds_replays_from_the_submitters_copy() {
     const CAMPAIGN: &str = "system = './shop'\nworkload = 'shop/inventory.py'\ntestbed = 'sim'\nnodes = 1\nconcurrency = 1
         rate = 40.0\ntime-limit = '1s'\nfaults = [{ at-ms = 500, duration-ms = 100, kind = 'kill', target = 'n1' }]";
     let directory = tempfile::tempdir().unwrap();

@@ -199,7 +199,7 @@ fn other_traffic_proves_no_partition() {
 
 #[requires("root", "sshd", "python3")]
 #[test]
-fn a_failure_in_the_log_of_a_killed_run_is_reported() {
+fn a_violation_in_the_log_of_a_killed_run_is_reported() {
     let machines = Machines::three();
     let once = "mkdir /run/raced && echo WARNING: DATA RACE; exec python3 -m http.server 8080";
     machines.write("racy.toml", &format!("start = ['sh', '-c', '{once}']\nport = 8080"));

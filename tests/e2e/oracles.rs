@@ -1,4 +1,4 @@
-//! Tests of upgrades, and of failures that clients cannot see. Each test uses a small variation of the example system. Most also have a
+//! Tests of upgrades, and of violations that clients cannot see. Each test uses a small variation of the example system. Most also have a
 //! control: a similar run that must be valid.
 
 use std::fs;
@@ -43,7 +43,7 @@ fn test_with(before: &str, fields: &str) -> Finished {
 
 #[requires("python3")]
 #[test]
-fn a_panic_in_a_log_is_a_finding_unless_the_description_allows_it() {
+fn a_panic_in_a_log_is_a_violation_unless_the_description_allows_it() {
     let panic = "echo 'thread compactor panicked at log.rs:7'";
     test_with(panic, "")
         .expect_code(INVALID)

@@ -288,3 +288,38 @@ fn a_programming_error_in_a_client_makes_the_verdict_unknown() {
             .expect_words(reason.as_slice());
     }
 }
+
+#[requires("python3")]
+#[test]
+fn a_lost_key_is_not_valid_for_a_model_that_skips_failed_operations() {
+    let directory = examples();
+    let check =
+        |options: &str| run(directory.path(), &format!("check history.jsonl --model versioned.py {options}"));
+    let put = json!({"f": "put", "key": "x", "value": "a", "version": 0});
+    let get = json!({"f": "get", "key": "x", "result": "a"});
+    for status in ["404", "not-found"] {
+        let absent = json!({"f": "get", "key": "x", "status": status});
+        write_history(directory.path(), [&absent, &put, &get].into_iter());
+        check("").expect_code(0);
+        write_history(directory.path(), [&put, &get, &absent].into_iter());
+        let option = format!("--outcome {status}=not-found");
+        check("").expect_code(UNKNOWN).expect_words(&[option.as_str()]);
+        check(&option).expect_code(INVALID);
+        check(&format!("--outcome {status}=fail")).expect_code(0);
+    }
+}
+
+#[requires("python3")]
+#[test]
+fn a_model_that_accepts_everything_gives_no_verdict() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("any.py"), "initial = None\ndef step(state, op): yield state").unwrap();
+    write_history(
+        directory.path(),
+        [json!({"f": "write", "value": 1}), json!({"f": "read", "result": 2})].iter(),
+    );
+    run(directory.path(), "check history.jsonl --model any.py")
+        .expect_code(UNKNOWN)
+        .expect_words(&["scrambled"]);
+    run(directory.path(), "check history.jsonl --model any.py --allow-vacuous").expect_code(0);
+}

@@ -1,4 +1,4 @@
-//! A lone command in the simulator: races between its threads, and deadlocks.
+//! A standalone command in the simulator: races between its threads, and deadlocks.
 
 use std::path::Path;
 use std::process::Command;
@@ -177,7 +177,7 @@ int main() {{ pthread_t other; pthread_create(&other, 0, work, 0); usleep(900000
 }
 
 #[test]
-fn a_lone_command_sees_the_build_caches_and_a_passing_seed_leaves_nothing() {
+fn a_standalone_command_sees_the_build_caches_and_a_passing_seed_leaves_nothing() {
     let project =
         project(&[("test.sh", "cd $XDG_CACHE_HOME/go-build && mv built changed && test -s testexpire.txt")]);
     let cache = crate::services::project(&[("built", "")]);

@@ -50,7 +50,7 @@ fn only_faults_that_real_nodes_can_have_go_there() {
 }
 
 #[test]
-fn a_failure_before_any_fault_is_tried_on_real_nodes_and_stands() {
+fn a_violation_before_any_fault_is_tried_on_real_nodes_and_stands() {
     for (script, words) in [
         (&*format!("! {IS_SIMULATED}"), "on real nodes, a short run passes"),
         ("false", "on real nodes, it fails too"),

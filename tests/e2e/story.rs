@@ -1,4 +1,4 @@
-//! The story of a simulated failure.
+//! The story of a simulated violation.
 #![cfg(target_arch = "x86_64")]
 
 use std::fs;

@@ -34,14 +34,14 @@ for (const status of ['404', '200']) require('node:test')(`returns ${status}`, t
 
 const GATE: &str = "test-count = 1\nrepetitions = 0\n[campaigns.suite]\ntestbed = 'sim'\ncommand = ";
 
-/// Runs the gate, and lists its one failure as known. Returns that failure's name and headline.
+/// Runs the gate, and lists its one violation as known. Returns that violation's name and headline.
 fn waive(project: &Path) -> (String, String) {
     let result = run(project, "gate gate.toml --seed 1 --json").expect_code(INVALID).json();
-    let failures = Vec::from_iter(result["summary"]["violations"].as_object().unwrap());
-    let [(name, failure)] = failures[..] else { panic!("{failures:?}") };
+    let violations = Vec::from_iter(result["summary"]["violations"].as_object().unwrap());
+    let [(name, violation)] = violations[..] else { panic!("{violations:?}") };
     let waiver = format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01");
-    fs::write(project.join("findings.toml"), waiver).unwrap();
-    (name.clone(), failure["reason"].to_string())
+    fs::write(project.join("waivers.toml"), waiver).unwrap();
+    (name.clone(), violation["reason"].to_string())
 }
 
 fn expect_exact_waiver(suite: (&str, &str), command: &str, expected: &str) {
@@ -78,7 +78,7 @@ fn a_waiver_excuses_one_error_of_one_test_of_node() {
 }
 
 #[test]
-fn a_known_failure_hides_no_other_problem_of_its_execution() {
+fn a_known_violation_hides_nothing_else_in_its_execution() {
     let test =
         "echo '<testsuite><testcase name=\"a\"><failure type=\"A\"/></testcase></testsuite>' > $1/a.xml";
     let assertion = r#"echo '{"antithesis_assert": {"assert_type": "always", "message": "is 404", "hit": true, "must_hit": true, "condition": false}}' >> $1/sdk.jsonl"#;

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use labrys_campaign::run::{Continuation, Experiment, Purpose};
 use labrys_campaign::{RunRequest, RunResult, Runner};
-use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
+use labrys_checker::violation::ViolationId;
 use labrys_prerequisites::requires;
 use tempfile::TempDir;
 
@@ -267,7 +267,7 @@ fn a_continuation_shares_the_past_and_not_the_future() {
 
 #[test]
 #[requires("python3")]
-fn one_command_leads_from_a_real_failure_to_its_cause() {
+fn one_command_leads_from_a_real_violation_to_its_cause() {
     let example = Example::new(PAUSE_AND_KILL);
     let (home, server) = (example.0.path(), example.0.path().join("db/server.py"));
     // The writes stay in the process's buffer, so a kill loses them.
@@ -523,7 +523,7 @@ fn watching_changes_nothing_and_shows_how_calls_ended() {
          { at-ms = 600, duration-ms = 600, kind = 'disk', target = 'n1', fault = { slow-sync-ms = 50 } }, \
          { at-ms = 1300, duration-ms = 690, kind = 'disk', target = 'n1', fault = 'writes-fail' }",
     );
-    let story = Some(FailureId::of_checker("linearizable"));
+    let story = Some(ViolationId::of_checker("linearizable"));
     let watched = example.experiment(Experiment { story, ..Experiment::default() }).run_directory.unwrap();
     // Only a repetition that is identical writes this file.
     let steps = fs::read_to_string(watched.join("internal/steps.txt")).unwrap();

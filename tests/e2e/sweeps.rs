@@ -197,7 +197,7 @@ fn shards_share_the_points_and_random_faults_follow() {
 #[requires("redis-server")]
 #[test]
 #[ignore = "slow: four sweeps, in which many points fail"]
-fn a_sweep_goes_on_past_known_failures() {
+fn a_sweep_goes_on_past_known_violations() {
     // One test always fails. The worker ships twice after a crash, and drops a job if it cannot announce it.
     let service = service(&format!("redis-cli -h db get notice || {{ db LPOP jobs; continue; }}; {TWICE}"));
     let service = service.path();
@@ -219,17 +219,17 @@ fn a_sweep_goes_on_past_known_failures() {
         "failed-test/never/Wrong@/after-recovery",
     ] {
         let name = format!("a/commands-pass/{name}");
-        let failures = gate().expect_code(INVALID).json()["summary"]["violations"].clone();
-        assert_eq!(failures[&name]["status"], "new", "{failures}");
+        let violations = gate().expect_code(INVALID).json()["summary"]["violations"].clone();
+        assert_eq!(violations[&name]["status"], "new", "{violations}");
         waivers += &format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01\n");
-        fs::write(service.join("findings.toml"), &waivers).unwrap();
+        fs::write(service.join("waivers.toml"), &waivers).unwrap();
     }
     assert_eq!(swept(&gate().expect_code(0))[1..], [0, 0]);
 }
 
 #[requires("redis-server")]
 #[test]
-fn a_failure_before_any_fault_has_a_story() {
+fn a_violation_before_any_fault_has_a_story() {
     let service = service("db LPOP jobs");
     checked_by("bash check.sh", service.path(), "sim")
         .expect_code(INVALID)
@@ -239,11 +239,11 @@ fn a_failure_before_any_fault_has_a_story() {
 const REPORT: &str = "echo \"<testsuite><testcase name='fine'/><testcase name='old'><failure type='A'/></testcase></testsuite>\" > $1/a.xml";
 
 /// Returns a service with a gate, which knows that one of its tests always fails.
-pub fn service_with_known_failure(steps: &str) -> TempDir {
+pub fn service_with_known_violation(steps: &str) -> TempDir {
     let service = service(steps);
     let waivers = "['a/commands-pass/test-fails-without-faults/old/A@']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
     for (file, text) in
-        [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("findings.toml", waivers)]
+        [("test.sh", &*format!("{TEST}\n{REPORT}")), ("gate.toml", GATE), ("waivers.toml", waivers)]
     {
         fs::write(service.path().join(file), text).unwrap();
     }
@@ -252,8 +252,8 @@ pub fn service_with_known_failure(steps: &str) -> TempDir {
 
 #[requires("redis-server")]
 #[test]
-fn a_known_failure_does_not_stand_for_a_sweep_that_was_killed_or_had_no_judge() {
-    let service = service_with_known_failure(TWICE);
+fn a_known_violation_does_not_stand_for_a_sweep_that_was_killed_or_had_no_judge() {
+    let service = service_with_known_violation(TWICE);
     let service = service.path();
     let line = "gate gate.toml --seed 1 --test-count 1";
     let mut gate = labrys(service, line).spawn().unwrap();
@@ -331,12 +331,12 @@ fn what_the_tests_do_after_the_last_point_is_judged() {
 
 #[requires("redis-server")]
 #[test]
-fn a_known_failure_does_not_stand_for_the_rest_of_a_list_of_points() {
+fn a_known_violation_does_not_stand_for_the_rest_of_a_list_of_points() {
     let service = service(TWICE);
     let report = "echo '<testsuite><testcase name=\"a\"/><testcase name=\"twice\"><failure type=\"A\"/></testcase></testsuite>' > $1/a.xml; exit";
     fs::write(service.path().join("check.sh"), CHECK.replace("echo shipped twice; exit 1", report)).unwrap();
     let known = "['a/commands-pass/failed-test/twice/A@/after-recovery']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01";
-    fs::write(service.path().join("findings.toml"), known).unwrap();
+    fs::write(service.path().join("waivers.toml"), known).unwrap();
     for (points, code) in [
         (&["kill before worker to db: LREM …"][..], 0),
         (&["kill before worker to db: LREM …", "cut before worker to db: LREM …"], UNKNOWN),

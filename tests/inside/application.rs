@@ -85,7 +85,7 @@ fn commands(fixture: &Fixture) -> Result {
     same("nothing is compacted", fixture.ctl(1, &["get", "x"])?["compacted"].clone(), 0.into())?;
     let report = client.apply(2, command_on_n2(NodeCommandName::Compact))?;
     same("compaction took effect with too few revisions", report.evidence.took_effect, false)?;
-    // Keep only one revision before the latest.
+    // Change `--keep 100` to `--keep 0`, which keeps only the latest revision.
     let mut daemon = fixture.daemon(1);
     let commands = daemon.commands.get_or_insert_default();
     let compact = commands.by_name.get_mut("compact").ok_or("no such command")?;
@@ -93,7 +93,8 @@ fn commands(fixture: &Fixture) -> Result {
     client.set_daemons([("n2".to_owned(), daemon)].into())?;
     let report = client.apply(3, command_on_n2(NodeCommandName::Compact))?;
     same("the fault took effect", report.evidence.took_effect, true)?;
-    same("the first revision is compacted", fixture.ctl(0, &["get", "x"])?["compacted"].clone(), 3.into())?;
+    // An empty store is at revision 1, as in etcd, so the second write has revision 3.
+    same("the compacted revision", fixture.ctl(0, &["get", "x"])?["compacted"].clone(), 3.into())?;
 
     let report = client.apply(4, command_on_n2(NodeCommandName::Command("raise".to_owned())))?;
     same("the user's command ran", (report.evidence.took_effect, fixture.flag.exists()), (true, true))?;

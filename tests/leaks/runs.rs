@@ -45,7 +45,7 @@ fn the_liveness_check_catches_a_defect_for_each_role() {
     let _machine = lock_machine();
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
-    for (options, defect, failure) in [
+    for (options, defect, violation) in [
         ("--inbound-cut leader", "no-check-quorum", "did not replace it"),
         ("--inbound-cut follower --option check-quorum=false", "no-prevote-livelock", "no stable leader"),
         ("--inbound-cut removed --option pre-vote=false", "removed-node-disrupts", "no stable leader"),
@@ -57,7 +57,7 @@ fn the_liveness_check_catches_a_defect_for_each_role() {
         let defective = run(directory.path(), &format!("{test} --recovery-timeout 10s --defect {defect}"));
         let verdict = verdict(&defective.expect_code(INVALID).run_directory());
         let reason = check_of(&verdict, "recovery")["reason"].to_string();
-        assert!(reason.contains(failure), "{defect}: {reason}");
+        assert!(reason.contains(violation), "{defect}: {reason}");
     }
     assert_eq!(leaked_since(&before), Vec::<String>::new());
 }

@@ -458,3 +458,21 @@ fn model_detection_considers_transactions_late_in_a_long_history() {
     let checked = run(directory.path(), "check a.edn --consistency serializable").expect_code(0);
     checked.expect_words(&["the model is rw-register"]);
 }
+
+#[test]
+fn a_refusal_that_one_option_settles_has_no_filter_skeleton() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("h.csv"), "op,value,start,end,error\nwrite,1,0,1,refused\n").unwrap();
+    let printed = run(directory.path(), "check h.csv").expect_code(USAGE).printed();
+    assert!(printed.contains("--outcome refused=") && !printed.contains("filter.py"), "{printed}");
+}
+
+#[test]
+fn durations_are_shown_only_if_the_times_have_a_unit() {
+    let directory = tempfile::tempdir().unwrap();
+    for (times, has_unit) in [("start,end", false), ("start_ms,end_ms", true)] {
+        fs::write(directory.path().join("h.csv"), format!("op,value,{times}\nwrite,1,0,50\n")).unwrap();
+        let printed = run(directory.path(), "check h.csv").expect_code(UNKNOWN).printed();
+        assert_eq!([printed.contains("spans"), printed.contains("median")], [has_unit; 2], "{printed}");
+    }
+}

@@ -105,10 +105,8 @@ pub struct MembershipCommands {
     pub joint: CommandLine,
     /// The program of a daemon that joins, if it is not the node's usual one: e.g. a script that waits until the member has been added.
     pub joiner_program: Option<PathBuf>,
-    /// Arguments of a daemon that joins as member `{id}`.
+    /// Arguments of a daemon that joins as member `{id}`. Its data directory is emptied first.
     pub joiner_args: Vec<String>,
-    /// The data directory, which is emptied before the node joins as a new member.
-    pub data_directory: PathBuf,
 }
 
 /// An action at a named point in the code of the system under test.

@@ -90,7 +90,7 @@ impl Domain {
 }
 
 /// Returns the most steps of the model that [`Domain::of`] takes.
-pub(crate) fn most_steps(calls: &Calls) -> u64 {
+pub(crate) fn max_steps(calls: &Calls) -> u64 {
     STEPS_LIMIT.min(STATES_LIMIT * calls.calls.len()) as u64
 }
 

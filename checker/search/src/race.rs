@@ -183,7 +183,7 @@ pub(crate) fn race(
     limit: Turn<'_>,
 ) -> Solved {
     // Exploring the state space takes steps of the model too. If the search is no longer wanted, its next poll finds that out.
-    let announce_domain = || (limit.is_wanted)(domain::most_steps(&problem.calls));
+    let announce_domain = || (limit.is_wanted)(domain::max_steps(&problem.calls));
     let breadth_first = || {
         if announce_domain() {
             breadth_first(model, problem, counted, bound, limit.account(meter))

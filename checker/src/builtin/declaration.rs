@@ -190,7 +190,7 @@ pub enum Property {
     Workload {
         /// Returns the checker.
         checker: fn(Initial) -> Box<dyn Checker>,
-        /// A model that implies this property. A check of that model runs this checker first, because its findings are clearer.
+        /// A model that implies this property. A check of that model runs this checker first, because its explanations are clearer.
         implied_by: Option<&'static Declaration>,
     },
 }

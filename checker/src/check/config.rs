@@ -10,8 +10,8 @@ use crate::builtin::declaration::{Declaration, Property, Time};
 use crate::builtin::inference::FromInitial;
 use crate::builtin::transactions::Isolation;
 use crate::run::invariants::{
-    NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED,
-    RecordedFinding, command_checkers,
+    NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedCheck,
+    command_checkers,
 };
 use crate::types::checker::{CheckError, Checker, Context, bug_report};
 use crate::types::initial::Initial;
@@ -79,7 +79,7 @@ impl<'a> CheckConfig<'a> {
             config.checkers.retain(|checker| checker.name() != NO_CRASHES.name());
         }
         let config = command_checkers(history).into_iter().fold(config, CheckConfig::with);
-        RecordedFinding::all_in(history).fold(config, CheckConfig::with)
+        RecordedCheck::all_in(history).fold(config, CheckConfig::with)
     }
 
     /// Removes the checkers of internal state for whose observations `is_hidden` returns `true`.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{
-    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Value, argument, is_read,
+    Completion, EventKind, Format, History, Operation, Outcome, Part, Process, Value, argument, code, is_read,
 };
 
 use super::detection::Sample;
@@ -63,7 +63,7 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
                 Some(Ignored::in_operation(operation, model)?.message(operation, model, &operations))
             });
         if let Some(problem) = problem {
-            return unfit(format!("event {}: {problem}", operation.invoke_index()));
+            return Err(error_in(operation, &problem));
         }
     }
     let has_flags =
@@ -112,7 +112,12 @@ fn lacks(offset: usize, f: &str, part: Part) -> CheckError {
             format!("this {f} has succeeded, but has no `result`. Record it, as null if there is none")
         }
     };
-    CheckError::Record { message, offset: Some(offset) }
+    CheckError::Record { message, offset: Some(offset), event: None }
+}
+
+fn error_in(operation: &Operation<'_>, message: &str) -> CheckError {
+    let index = operation.invoke_index();
+    CheckError::Record { message: format!("event {index}: {message}"), offset: None, event: Some(index) }
 }
 
 /// Fails if the model would be detected from fencing tokens that could all be flags.
@@ -271,11 +276,11 @@ fn refuse_omitted_false(operations: &[Operation<'_>], model: &Declaration) -> Re
     let Some(silent) = silent.values().find(|it| has_true && !with_false.contains(it.f())) else {
         return Ok(());
     };
-    unfit(format!(
-        "event {}: this {} has no result, while other updates say that they changed something, so a false or a 0 may have been omitted. Record the result of every update, or of none",
-        silent.invoke_index(),
+    let message = format!(
+        "this {} has no result, while other updates say that they changed something, so a false or a 0 may have been omitted. Record the result of every update, or of none",
         silent.f()
-    ))
+    );
+    Err(error_in(silent, &message))
 }
 
 /// A part of an operation that a model would ignore.
@@ -322,13 +327,19 @@ impl<'h> Ignored<'h> {
                     "{f} returned {value}. If that is the counter's new value, add --function {f}={f}-and-get"
                 )
             }
+            Ignored::Result(value) if f == "cas" => format!(
+                "cas returned {value}, which the model {name} would ignore.{other} If it means that the key did not hold the expected \
+                 value, add {} (`fail` would leave that unchecked). If it means success, add {}",
+                argument("outcome", &format!("{}=precondition-failed", code(value))),
+                argument("outcome", &format!("{}=ok", code(value)))
+            ),
             Ignored::Result(value) if f == "delete" => {
                 format!(
                     "delete returned {value}, which the model {name} would ignore. To check it, add --model versioned-register"
                 )
             }
             Ignored::Result(value) => format!(
-                "{f} returned {value}, which the model {name} would ignore.{other} If it is an outcome, map it with --outcome. Otherwise record it in a form that a \
+                "{f} returned {value}, which the model {name} would ignore.{other} If it is an outcome, map it with --outcome: a false condition is precondition-failed, not fail. Otherwise record it in a form that a \
                  built-in model reads, or write a model of your own (docs/models.md)"
             ),
         }

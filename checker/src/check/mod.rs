@@ -152,8 +152,10 @@ fn judge(
         return Ok((question, Verdict { spec, ..Verdict::of(vec![check]) }));
     }
     match readings::check(history, &spec, &question, context) {
-        Err(CheckError::Model(error @ ModelError::UnknownFunction { .. })) if !question.is_run => {
-            unfit(format!("{error}. If the file has another name for one of these, map it with --function"))
+        Err(CheckError::Model(ref error @ ModelError::UnknownFunction { event, .. })) if !question.is_run => {
+            let message =
+                format!("{error}. If the file has another name for one of these, map it with --function");
+            Err(CheckError::Record { message, offset: None, event: Some(event) })
         }
         verdict => Ok((question, verdict?)),
     }
@@ -270,9 +272,9 @@ impl From<Availability> for Available {
             |limit_ms: Option<u64>| limit_ms.filter(|limit_ms| *limit_ms > 0).map(Duration::from_millis);
         Available {
             longest: duration(limits.max_outage_ms),
-            most_percent: limits.max_outage_percent.filter(|percent| *percent < 100).map(f64::from),
+            max_percent: limits.max_outage_percent.filter(|percent| *percent < 100).map(f64::from),
             recovery: duration(limits.max_recovery_ms),
-            least_success_percent: limits.min_success_percent.filter(|percent| *percent > 0).map(f64::from),
+            min_success_percent: limits.min_success_percent.filter(|percent| *percent > 0).map(f64::from),
         }
     }
 }
@@ -282,5 +284,5 @@ fn usage<T>(message: impl Into<String>) -> Result<T, CheckError> {
 }
 
 fn unfit<T>(message: impl Into<String>) -> Result<T, CheckError> {
-    Err(CheckError::Record { message: message.into(), offset: None })
+    Err(CheckError::Record { message: message.into(), offset: None, event: None })
 }

@@ -2,12 +2,19 @@
 
 use std::sync::Arc;
 
-use labrys_history::History;
+use labrys_history::{
+    Completion, Details, EventKind, History, Operation, Outcome, Value, argument, code, is_read,
+};
 
 use super::question::{Judge, Question};
-use super::{CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage};
+use super::{COMPLETE_INPUT, CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage};
+use crate::run::coverage::scramble;
 use crate::types::checker::{CheckError, Checker, Context};
-use crate::types::verdict::{CheckVerdict, Verdict};
+use crate::types::verdict::{CheckVerdict, Validity, Verdict};
+
+/// The number of events that are scrambled before the whole history is. Refuting a long history can take far longer than accepting it,
+/// but a shorter prefix is less likely to have a result.
+const SCRAMBLED_PREFIX: usize = 32;
 
 /// Like [`check`](super::check), but the checkers in `own` judge the operations, and `spec.model` is only the name under which
 /// they are reported. If `own` is empty or `spec.model` is unset, this is the same as `check`.
@@ -56,12 +63,93 @@ pub fn check_with(
     for spec in verdict.readings.iter_mut().map(|reading| &mut reading.spec).chain([&mut verdict.spec]) {
         (spec.initial, spec.nil_read, spec.compare) = (None, None, None);
     }
-    complete(verdict, history, spec, &question, context)
+    let mut verdict = complete(verdict, history, spec, &question, context)?;
+    if verdict.validity == Validity::Valid
+        && let Some(reason) =
+            unexplained_absence(history, spec, own, context).or_else(|| vacuity(history, spec, own, context))
+    {
+        verdict.checks.insert(0, CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
+        verdict.validity = Validity::Unknown;
+    }
+    Ok(verdict)
+}
+
+/// Returns why the history is not valid, if a model has skipped reads that found no key, and does not accept them as reads of nil. That
+/// proves no violation, because the model may have another value for an absent key.
+fn unexplained_absence(
+    history: &History,
+    spec: &CheckSpec,
+    own: &[Arc<dyn Checker>],
+    context: &Context<'_>,
+) -> Option<String> {
+    let model = own.iter().find(|checker| checker.skips_failed_operations())?;
+    let mut absent = Vec::new();
+    for operation in history.each_operation() {
+        if let Completion::Fail { index, error: Some(error), .. } = operation.completion()
+            && spec.read.outcome(error) == Some(Outcome::NotFound)
+            && may_be_read(&operation)
+        {
+            absent.push((index, operation.f(), code(error)));
+        }
+    }
+    absent.sort_unstable();
+    let (_, f, error) = absent.first()?;
+    let mut events = history.events().to_vec();
+    for event in &mut events {
+        if absent.binary_search_by_key(&event.index, |(index, ..)| *index).is_ok() {
+            (event.kind, event.value) = (EventKind::Ok, Value::Nil);
+            event.details = Details::new(None, event.extra().to_vec());
+        }
+    }
+    let as_reads = model.check(&history.with_events(events), context);
+    if as_reads.is_ok_and(|verdict| verdict.validity == Validity::Valid) {
+        return None;
+    }
+    let remedy = if is_read(f) && !is_run(history, spec) {
+        format!("add {}", argument("outcome", &format!("{error}=not-found")))
+    } else {
+        "record null as the result".to_owned()
+    };
+    Some(format!(
+        "a key may have been lost: a {f} failed with {error}, and the model does not get failed operations. To check it as a read of \
+         null, {remedy}. To let the model judge the error, give it `include = [\"failed\"]`"
+    ))
+}
+
+/// Returns whether `operation` may be a read. A user's functions can have any name, such as `lookup`.
+fn may_be_read(operation: &Operation<'_>) -> bool {
+    is_read(operation.f())
+        || operation.value().is_nil() && !matches!(operation.f(), "delete" | "del" | "remove")
+}
+
+/// Returns why a recorded history could not have been invalid. For a run, this test is part of its coverage.
+fn vacuity(
+    history: &History,
+    spec: &CheckSpec,
+    own: &[Arc<dyn Checker>],
+    context: &Context<'_>,
+) -> Option<String> {
+    if spec.allow_vacuous || is_run(history, spec) {
+        return None;
+    }
+    let objects =
+        |history: &History| own.iter().any(|checker| scramble::objects(&**checker, history, context));
+    let prefix = history.events().get(..SCRAMBLED_PREFIX);
+    if prefix.is_some_and(|events| objects(&history.with_events(events.to_vec()))) || objects(history) {
+        return None;
+    }
+    let reason = "the model also accepts this history with scrambled results, so it has checked nothing. Make it compare the results, \
+                  and check its names of the functions. If any result is right here, add --allow-vacuous";
+    Some(reason.to_owned())
 }
 
 impl Checker for Arc<dyn Checker> {
     fn name(&self) -> &str {
         (**self).name()
+    }
+
+    fn skips_failed_operations(&self) -> bool {
+        (**self).skips_failed_operations()
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use labrys_history::{EventKind, FOUND, History, OrderBy, Value, code, is_read};
+use labrys_history::{Completion, EventKind, FOUND, Format, History, OrderBy, Outcome, Value, code, is_read};
 
 use super::observed::{is_any_update_observed, may_mix_clocks};
 use super::question::{Judge, Property, Question};
 use super::{CheckSpec, Compare, NilRead, models_with_field};
+use crate::builtin::catalog::ModelId;
 use crate::builtin::declaration::{DataModel, InitialValue, Time};
 use crate::builtin::transactions::Isolation;
 use crate::builtin::transactions::consistency::Level;
@@ -189,6 +190,8 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
         gaps.extend(hidden_node_state(history, verdict));
     } else if verdict.validity == Validity::Valid {
         gaps.extend(unobserved(history));
+        gaps.extend(unanswered_reads(history, spec));
+        gaps.extend(echoed_amounts(history, question));
     }
     gaps
 }
@@ -238,4 +241,45 @@ fn unobserved(history: &History) -> Option<String> {
     let errors = failures.filter(|event| is_read(&event.f)).filter_map(|event| event.error().map(code));
     let errors: BTreeSet<String> = errors.collect();
     (!errors.is_empty()).then(|| format!("reads that failed with {}. If an error means that the key is absent, add --outcome ERROR=not-found", listed(errors)))
+}
+
+/// Describes the reads that ended with an unknown outcome for another reason than a timeout or the like. An exception in a test, such as
+/// Python's `KeyError`, may have been the answer.
+fn unanswered_reads(history: &History, spec: &CheckSpec) -> Option<String> {
+    let (mut count, mut errors) = (0_usize, BTreeSet::new());
+    for event in history.events() {
+        if event.kind == EventKind::Info
+            && event.process.is_client()
+            && is_read(&event.f)
+            && event.error().and_then(|error| spec.read.outcome(error)) != Some(Outcome::Info)
+        {
+            count += 1;
+            errors.extend(event.error().map(code));
+        }
+    }
+    let reads = match count {
+        0 => return None,
+        1 => "1 read".to_owned(),
+        _ => format!("{count} reads"),
+    };
+    let errors = if errors.is_empty() { String::new() } else { format!(" ({})", listed(errors)) };
+    Some(format!("{reads} with an unknown outcome{errors}. Record a missing key as a read of {}", Value::Nil))
+}
+
+/// Describes the updates of a counter that complete with their own argument. Recorders write that for no result, but a counter that is
+/// stuck returns it too.
+fn echoed_amounts(history: &History, question: &Question) -> Option<String> {
+    if question.model() != Some(ModelId::Counter.declaration())
+        || history.source().format != Some(Format::JsonLines)
+    {
+        return None;
+    }
+    let echo = history.each_operation().find(|operation| {
+        matches!(operation.f(), "add" | "increment" | "decrement")
+            && matches!(operation.completion(), Completion::Ok { value, .. } if !value.is_nil() && value == operation.value())
+    })?;
+    let f = echo.f();
+    Some(format!(
+        "the result of {f}, which repeats its argument. If it is the counter's new value, add --function {f}={f}-and-get"
+    ))
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 macro_rules! anomalies {
     ($($variant:ident $name:literal $title:literal $meaning:literal,)*) => {
         /// The kind of a violation. It describes the symptom, and contains no keys, values or times, so it stays the same when a
-        /// failure recurs. Transactional anomalies have Elle's names.
+        /// violation recurs. Transactional anomalies have Elle's names.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
         pub enum Anomaly {
             $(#[doc = $meaning] #[serde(rename = $name)] $variant,)*

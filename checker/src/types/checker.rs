@@ -20,6 +20,11 @@ pub trait Checker: Send + Sync {
     /// # Errors
     /// Fails if the checker cannot interpret the history. That is a usage error, never a violation.
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError>;
+
+    /// Returns whether this is a user's model that is not given the failed operations.
+    fn skips_failed_operations(&self) -> bool {
+        false
+    }
 }
 
 /// The limits and options that all checkers share.
@@ -58,6 +63,8 @@ pub enum CheckError {
         message: String,
         /// The position of the record in [`labrys_history::Input::text`], if that is known.
         offset: Option<usize>,
+        /// The index of the event that the message names, if it names one.
+        event: Option<u64>,
     },
     /// An option would be ignored or cannot be used. The message says how to fix it.
     #[error("{0}")]

@@ -14,7 +14,7 @@ use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-use super::failure::FailureId;
+use super::violation::ViolationId;
 use serde_json::{Value as Json, json};
 
 use crate::types::checker::CheckError;
@@ -123,13 +123,15 @@ pub enum Observation {
     /// The final operations of the user's workload were abandoned, for this reason.
     FinalPhaseAbandoned(String),
     /// The result of a check that is possible only during the run, e.g. by an oracle of the simulator.
-    /// [`RecordedFinding`](crate::invariants::RecordedFinding) puts it into the verdict.
-    Finding { check: String, validity: Validity, reason: String },
+    /// [`RecordedCheck`](crate::invariants::RecordedCheck) puts it into the verdict.
+    // Unknown events are ignored, so without the alias an older invalid history could be called valid.
+    #[serde(alias = "finding")]
+    CheckResult { check: String, validity: Validity, reason: String },
     /// A signal or `--fail-fast` stopped the run before its time limit.
     StoppedEarly { what: String },
     /// A node's machine has been out of reach or out of order for `age_ms`, which no fault had asked for. If that `is_final`, it ends the run.
     HostLost { node: String, what: String, age_ms: u64, is_final: bool },
-    /// The nodes were running already, so the run has no `Exit` of theirs. If it `watches_processes`, it ends with a `Finding` about them.
+    /// The nodes were running already, so the run has no `Exit` of theirs. If it `watches_processes`, it ends with a `CheckResult` about them.
     Attached { watches_processes: bool },
     /// The last event of every run. Without it, the history is truncated.
     RunEnded,
@@ -194,7 +196,7 @@ pub enum CommandFailure {
     /// It has recorded a history with a violation.
     History {
         /// Which violation it is.
-        violates: FailureId,
+        violates: ViolationId,
         /// The violation in words.
         message: String,
     },
@@ -255,10 +257,10 @@ pub struct RequestedFaults {
 }
 
 impl Observation {
-    /// Creates a [`Finding`](Observation::Finding).
+    /// Creates a [`CheckResult`](Observation::CheckResult).
     #[must_use]
-    pub fn finding(check: &str, validity: Validity, reason: &str) -> Observation {
-        Observation::Finding { check: check.to_owned(), validity, reason: reason.to_owned() }
+    pub fn check_result(check: &str, validity: Validity, reason: &str) -> Observation {
+        Observation::CheckResult { check: check.to_owned(), validity, reason: reason.to_owned() }
     }
 
     /// Creates a [`Recovery`](Observation::Recovery). `failure` says why the system did not recover, if it did not.
@@ -490,7 +492,7 @@ mod tests {
                 age_ms: Some(2),
             },
             Observation::recovery(8, None),
-            Observation::finding("oracles", Validity::Unknown, "why"),
+            Observation::check_result("oracles", Validity::Unknown, "why"),
         ] {
             assert_eq!(Observation::of(&event(seen.draft())), Ok(seen));
         }

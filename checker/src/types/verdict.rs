@@ -236,7 +236,7 @@ impl Evidence {
         Evidence::named(anomaly, None, what, events)
     }
 
-    /// Like [`Evidence::broken`], with the `name` that tells the failure from others of its kind.
+    /// Like [`Evidence::broken`], with the `name` that tells the violation from others of its kind.
     pub(crate) fn named(anomaly: Anomaly, name: Option<String>, what: String, events: Vec<u64>) -> Evidence {
         Evidence::Broken(Broken {
             anomaly,

@@ -1,10 +1,10 @@
 //! Tests the checkers of observer and nemesis events.
 
-use labrys_checker::failure::Failure;
 use labrys_checker::invariants::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
 };
 use labrys_checker::verdict::{Broken, CheckVerdict, Evidence, Validity};
+use labrys_checker::violation::Violation;
 use labrys_checker::{CheckConfig, Checker};
 use labrys_history::{Event, EventKind, History, Process, Value};
 
@@ -119,7 +119,8 @@ fn a_frequent_crash_does_not_hide_a_rare_one() {
     crashes[29] = crash("OSError: bad magic");
     let history = observed(crashes);
     let verdict = CheckConfig::default().with(NO_CRASHES).check(&history).unwrap();
-    let names: Vec<String> = Failure::all(&verdict).iter().map(|failure| failure.id.to_string()).collect();
+    let names: Vec<String> =
+        Violation::all(&verdict).iter().map(|violation| violation.id.to_string()).collect();
     assert_eq!(names, ["no-crashes/node-crash/keyerror", "no-crashes/node-crash/oserror-bad-magic"]);
 }
 
@@ -195,7 +196,7 @@ fn a_run_is_checked_by_all_invariants() {
 }
 
 #[test]
-fn failures_in_logs_are_named_by_what_does_not_vary() {
+fn violations_in_logs_are_named_by_what_does_not_vary() {
     let what = "Tue Dec 29 FATAL wal 0x7f checksum wrong";
     let history = observed([(
         "invariant",
@@ -205,9 +206,9 @@ fn failures_in_logs_are_named_by_what_does_not_vary() {
 }
 
 #[test]
-fn a_malformed_finding_is_an_error() {
+fn a_malformed_check_result_is_an_error() {
     let value = map([("check", "oracles".into()), ("validity", "fine".into()), ("reason", "".into())]);
-    let history = observed([("finding", value)]);
+    let history = observed([("check-result", value)]);
     let error = CheckConfig::default().with_run_checkers(&history).check(&history).unwrap_err();
     assert!(matches!(error, labrys_checker::CheckError::Convention { event: 0, .. }), "{error}");
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
-use labrys_checker::failure::Failure;
+use labrys_checker::violation::Violation;
 use labrys_harness::config::TestOptions;
 use labrys_harness::error::usage;
 use labrys_harness::run_directory::RunDirectory;
@@ -54,7 +54,7 @@ impl CampaignFile {
     pub fn request(&self, options: TestOptions) -> RunRequest {
         RunRequest {
             recording: self.recording.clone(),
-            ..RunRequest::new(TestOptions { failure: None, ..options })
+            ..RunRequest::new(TestOptions { violation: None, ..options })
         }
     }
 
@@ -73,9 +73,9 @@ impl CampaignFile {
             is_same_test: given.clone().without_system().or(self.options.clone()) == self.options,
             is_elsewhere: given.system.is_none() && self.is_system_elsewhere,
         };
-        let until = match (&self.recording, &options.failure) {
+        let until = match (&self.recording, &options.violation) {
             (Some(recording), _) => Until::as_before(recording.stopped_by.clone()),
-            (None, Some(failure)) => Until::Recurrence(failure.clone()),
+            (None, Some(violation)) => Until::Recurrence(violation.clone()),
             (None, None) => Until::NewViolation,
         };
         RunRequest {
@@ -91,7 +91,7 @@ impl CampaignFile {
         let (Some(run), Some(story)) = (&self.run, &replay.description.story) else { return false };
         read_json::<Story>(&run.story()).is_some_and(|earlier| earlier == *story)
             && read_json(&run.verdict())
-                .is_some_and(|earlier| Failure::all(&earlier) == Failure::all(&replay.verdict))
+                .is_some_and(|earlier| Violation::all(&earlier) == Violation::all(&replay.verdict))
     }
 }
 

@@ -12,7 +12,7 @@ use crate::configure;
 pub(crate) fn on_real_nodes(options: &TestOptions) -> Option<TestConfig> {
     let is_slow = options.link_latency.max(options.sync_latency).is_some_and(|latency| !latency.is_zero());
     let needs_virtual_time = is_slow || options.date.as_ref().is_some_and(|date| !date.is_empty());
-    if !options.capabilities().replays || options.failure.is_some() || needs_virtual_time {
+    if !options.capabilities().replays || options.violation.is_some() || needs_virtual_time {
         return None;
     }
     // This refuses faults at messages, for example.

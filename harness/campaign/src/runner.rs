@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use labrys_checker::failure::Failure;
 use labrys_checker::verdict::{Anomaly, Validity};
+use labrys_checker::violation::Violation;
 use labrys_harness::config::{Sweep, TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
@@ -80,7 +80,7 @@ impl Runner {
     ) -> RunResult {
         let perform = || {
             let (config, _) = request.configure()?;
-            if config.sweep == Sweep::WHOLE && request.options.failure.is_none() {
+            if config.sweep == Sweep::WHOLE && request.options.violation.is_none() {
                 return self.run_sweep(request, config.seed, deadline, listener);
             }
             let real = if self.prefers_real_nodes { on_real_nodes(&request.options) } else { None };
@@ -91,15 +91,15 @@ impl Runner {
             }
             let mut result = self.call(request, &config, deadline, listener)?;
             result.has_not_started_on_real_nodes = real.is_some();
-            let follows_fault = |it: &Failure| it.id.anomaly != Some(Anomaly::TestFailsWithoutFaults);
+            let follows_fault = |it: &Violation| it.id.anomaly != Some(Anomaly::TestFailsWithoutFaults);
             if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
                 result.add_undecided(
                     SWEEP,
                     "a list of points ends at its first violation. Give that point a campaign of its own",
                 );
             }
-            match &request.options.failure {
-                Some(failure) if config.capabilities().replays => {
+            match &request.options.violation {
+                Some(violation) if config.capabilities().replays => {
                     // Verifying a fix needs a complete sweep, so ignore this runner's limits.
                     let whole = Runner {
                         sweep: SweepLimits { shard: Shard::default(), deadline: None, ..self.sweep.clone() },
@@ -109,7 +109,7 @@ impl Runner {
                         whole.run_until(request, deadline, listener)
                     };
                     fix::Replay { request, config: &config, perform: &perform, listener }
-                        .verify(failure.clone(), result)
+                        .verify(violation.clone(), result)
                 }
                 Some(_) | None => Ok(result),
             }
@@ -202,7 +202,7 @@ impl Runner {
         listener: Listener<'_>,
     ) -> anyhow::Result<RunResult> {
         // Random options depend on what the machine can do, which looks different from inside namespaces.
-        let options = TestOptions { failure: request.options.failure.clone(), ..config.to_options() };
+        let options = TestOptions { violation: request.options.violation.clone(), ..config.to_options() };
         let mut resolved = RunRequest { options, ..request.clone() };
         resolved.known.extend(self.known.iter().cloned());
         resolved.results.extend_from_slice(&self.results);
@@ -220,7 +220,7 @@ impl Runner {
             Message::Warning(warning) if lock(&self.warned).insert(warning.clone()) => {
                 self.warn(&format!("seed {seed}: {warning}"))
             }
-            Message::Failure(news) => (self.log)(&format!("seed {seed}: {news}")),
+            Message::Violation(news) => (self.log)(&format!("seed {seed}: {news}")),
             Message::Warning(_)
             | Message::Progress(_)
             | Message::Began(..)

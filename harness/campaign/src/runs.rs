@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context;
-use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions};
+use labrys_harness::config::{RecordedViolation, TestConfig, TestOptions};
 use labrys_harness::output::{self, Content};
 use labrys_harness::run_directory::RunDirectory;
 pub use labrys_recorded::runs::*;
@@ -45,10 +45,10 @@ pub(crate) fn keep(config: &TestConfig, result: &RunResult) -> anyhow::Result<st
     let kept = RunDirectory::create(&config.out, &config.name, std::time::SystemTime::now(), config.seed)?;
     kept.replace_with(result.directory()?.path())
         .with_context(|| format!("keeping a run that is {result}"))?;
-    let failure = result.violates.first().map(|first| RecordedFailure::of(&first.id));
+    let violation = result.violates.first().map(|first| RecordedViolation::of(&first.id));
     write_file(
         &kept.config(),
-        failure.map_or(config.to_toml(), |failure| failure.added_to(&config.to_toml())),
+        violation.map_or(config.to_toml(), |violation| violation.added_to(&config.to_toml())),
     )?;
     RecordedRun::read(config, &kept)?.write_report()?;
     Ok(kept.path().to_owned())

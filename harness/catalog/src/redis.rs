@@ -152,7 +152,7 @@ fn classify_error(error: &str) -> Result<Response, String> {
     if let ["MOVED", _, address] = error.split(' ').collect::<Vec<_>>()[..] {
         return Ok(Response::Redirected(address.to_owned()));
     }
-    if DEFINITE_ERRORS.iter().any(|begin| error.starts_with(begin)) {
+    if DEFINITE_ERRORS.iter().any(|code| error.starts_with(code)) {
         Ok(Response::Refused(error.to_owned()))
     } else {
         Err(error.to_owned())
@@ -175,19 +175,19 @@ async fn call(connection: &mut Connection, command: &[String]) -> Result<Reply, 
     let words = command.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
     let request = format!("*{}\r\n{}", command.len(), words.collect::<String>());
     connection.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
-    let head = line(connection).await?;
+    let head = read_line(connection).await?;
     let (kind, rest) = head.split_at_checked(1).unwrap_or_default();
     match kind {
         "+" | ":" => Ok(Reply::Text(rest.to_owned())),
         "-" => Ok(Reply::Error(rest.to_owned())),
         "$" | "*" if rest == "-1" => Ok(Reply::Nil),
         "$" | "*" if length(&head).is_err() => Ok(Reply::Garbled(head)),
-        "$" => Ok(Reply::Text(string(connection, &head).await?)),
+        "$" => Ok(Reply::Text(read_bulk_string(connection, &head).await?)),
         "*" => {
             let mut items = Vec::new();
             for _ in 0..length(&head)? {
-                let head = line(connection).await?;
-                items.push(string(connection, &head).await?);
+                let head = read_line(connection).await?;
+                items.push(read_bulk_string(connection, &head).await?);
             }
             Ok(Reply::List(items))
         }
@@ -195,16 +195,19 @@ async fn call(connection: &mut Connection, command: &[String]) -> Result<Reply, 
     }
 }
 
-async fn line(connection: &mut Connection) -> Result<String, String> {
+/// Reads a line of at most [`MAX_REPLY_BYTES`], and returns it without its CRLF.
+async fn read_line(connection: &mut Connection) -> Result<String, String> {
     let mut line = Vec::new();
     let mut limited = connection.take(MAX_REPLY_BYTES as u64);
     limited.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
-    let text = line.strip_suffix(b"\r\n").ok_or("the connection was closed")?;
+    let text = line
+        .strip_suffix(b"\r\n")
+        .ok_or("the connection was closed, or a line of the reply is too long or lacks its CRLF")?;
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
 /// Reads the bulk string whose header line is `head`.
-async fn string(connection: &mut Connection, head: &str) -> Result<String, String> {
+async fn read_bulk_string(connection: &mut Connection, head: &str) -> Result<String, String> {
     let mut bytes = vec![0; length(head)? + "\r\n".len()];
     connection.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
     bytes.truncate(bytes.len() - "\r\n".len());

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_checker::{CheckError, CheckSpec, models_with_field};
+use labrys_checker::{CheckError, CheckSpec, ModelError, models_with_field};
 use labrys_history::{Input, ReadError, ReadOptions};
 use labrys_sanitize::text;
 use serde_json::value::RawValue;
@@ -64,15 +64,18 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
             Some(location.offset)
         }
     };
-    message + &advice(input, offset, found, spec)
+    let advice = advice(&message, input, offset, found, spec);
+    message + &advice
 }
 
 /// Returns the message for a history that cannot be checked. Its text was freed before the check, so this loads it again if it can.
 pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String {
     let message = format!("{}: {error}", name_of(&found.names));
-    let offset = match error {
-        CheckError::Record { offset, .. } => *offset,
-        CheckError::Model(_) => None,
+    let (offset, event) = match error {
+        CheckError::Record { offset, event, .. } => (*offset, *event),
+        CheckError::Model(
+            ModelError::UnknownFunction { event, .. } | ModelError::WrongShape { event, .. },
+        ) => (None, Some(*event)),
         CheckError::ModelChoice(_)
         | CheckError::Program(_)
         | CheckError::Usage(_)
@@ -81,15 +84,28 @@ pub fn of_checker(error: &CheckError, found: &Found, spec: &CheckSpec) -> String
     let Some(Ok(input)) = is_on_disk(found).then(|| Input::load(&found.files, &spec.read)) else {
         return message;
     };
-    offset.map_or(message, |offset| format!("{}: {error}", input.location(offset)))
-        + &advice(&input, offset, found, spec)
+    let shown = offset.or_else(|| input.offset_of_event(event?, &spec.read));
+    let advice = advice(&message, &input, shown, found, spec);
+    offset.map_or(message, |offset| format!("{}: {error}", input.location(offset))) + &advice
+}
+
+/// Returns whether `message` spells out an option that renames what was refused. The skeleton of a filter would bury it.
+fn proposes_renaming(message: &str) -> bool {
+    let message = message.to_ascii_lowercase();
+    ["add --outcome ", "add --function ", "add --field "].into_iter().any(|option| message.contains(option))
 }
 
 fn is_on_disk(found: &Found) -> bool {
     found.files.iter().all(|file| file.path.is_file())
 }
 
-fn advice(input: &Input<'_>, offset: Option<usize>, found: &Found, spec: &CheckSpec) -> String {
+fn advice(
+    message: &str,
+    input: &Input<'_>,
+    offset: Option<usize>,
+    found: &Found,
+    spec: &CheckSpec,
+) -> String {
     let (Origin::Unknown, Some(outline)) = (&found.origin, Outline::of(input.file_at(offset.unwrap_or(0))))
     else {
         return String::new();
@@ -97,6 +113,12 @@ fn advice(input: &Input<'_>, offset: Option<usize>, found: &Found, spec: &CheckS
     let record = offset.and_then(|offset| record_at(input.text().get(offset..)?, &outline));
     let label = if record.is_some() { "your record" } else { "first record" };
     let record = shortened(&record.unwrap_or_else(|| outline.first.to_string()), 240);
+    if proposes_renaming(message) {
+        return format!(
+            "\n\n{label:12}  {}\nIf no option fits, convert the records with a filter (docs/formats.md#filters).",
+            text::line(record)
+        );
+    }
     let mut advice = format!("\n\n{label:12}  {}\nLabrys needs  {NEEDED}", text::line(record));
     // An array of standard fields from a pipe is the output of a filter already.
     let is_standard = |name: &String| labrys_history::is_field_name(name);

@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use labrys_checker::coverage::Gap;
-use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
 use labrys_common::config::TestConfig;
 use labrys_common::error::{ErrorKind, chain};
 use labrys_common::run_directory::RunDirectory;
@@ -32,7 +32,7 @@ pub struct SweepProgress {
     /// The number of points that have not been tried yet.
     pub left: u64,
     /// The run that shows each violation.
-    pub runs: Vec<(FailureId, PathBuf)>,
+    pub runs: Vec<(ViolationId, PathBuf)>,
 }
 
 /// For example `all 84 points tried`.
@@ -67,12 +67,12 @@ pub struct RunResult {
     /// The checker that decided the verdict, and its reason. Empty for valid runs, unless they show a fix or stand for a sweep.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The run's distinct violations: [`Failure::all`].
+    /// The run's distinct violations: [`Violation::all`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub violates: Vec<Failure>,
+    pub violates: Vec<Violation>,
     /// The checks of an invalid run that are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub undecided: Vec<Failure>,
+    pub undecided: Vec<Violation>,
     /// Time from the start of the run to the event that completes the first violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detected_after_s: Option<f64>,
@@ -125,11 +125,11 @@ impl RunResult {
         RunResult {
             has_missed_operations: objections == 1
                 && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
-            undecided: undecided.map(Failure::from).collect(),
+            undecided: undecided.map(Violation::from).collect(),
             seed: config.seed.0,
             validity: Some(verdict.validity),
-            reason: deciding.map(|check| Failure::from(check).to_string()).unwrap_or_default(),
-            violates: Failure::all(verdict),
+            reason: deciding.map(|check| Violation::from(check).to_string()).unwrap_or_default(),
+            violates: Violation::all(verdict),
             anomaly: labrys_reports::runs::anomaly(verdict),
             ..RunResult::default()
         }
@@ -163,14 +163,14 @@ impl RunResult {
     }
 
     /// Returns the directory of the run that shows one of the violations, if it was kept.
-    pub fn directory_of(&self, failure: &FailureId) -> Option<&Path> {
-        let own = self.sweep.iter().flat_map(|sweep| &sweep.runs).find(|(id, _)| id == failure);
+    pub fn directory_of(&self, violation: &ViolationId) -> Option<&Path> {
+        let own = self.sweep.iter().flat_map(|sweep| &sweep.runs).find(|(id, _)| id == violation);
         own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
     }
 
     /// Records a check that a violation has left undecided. This matters if the violation has a waiver.
     pub fn add_undecided(&mut self, check: &str, reason: &str) {
-        self.undecided.push(Failure { id: FailureId::of_checker(check), message: reason.to_owned() });
+        self.undecided.push(Violation { id: ViolationId::of_checker(check), message: reason.to_owned() });
     }
 
     /// Returns whether the run has this verdict.
@@ -253,18 +253,18 @@ pub fn first_violation(history: &History, verdict: &Verdict) -> Option<(u64, Str
 }
 
 /// Returns the evidence for all violations, each with its identity.
-pub fn violations(verdict: &Verdict) -> impl Iterator<Item = (FailureId, &Evidence)> {
+pub fn violations(verdict: &Verdict) -> impl Iterator<Item = (ViolationId, &Evidence)> {
     let checks = verdict.checks.iter();
-    checks.flat_map(|check| check.violations().map(move |it| (FailureId::of_evidence(check, it), it)))
+    checks.flat_map(|check| check.violations().map(move |it| (ViolationId::of_evidence(check, it), it)))
 }
 
 /// Returns the counterexample for one of a run's violations as plain text, or `None` if the run is not on this machine.
-pub fn evidence(run_directory: &Path, failure: &FailureId) -> Option<String> {
+pub fn evidence(run_directory: &Path, violation: &ViolationId) -> Option<String> {
     let directory = RunDirectory::open(run_directory).ok()?;
     let verdict = directory.read_verdict().ok()?;
     let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
     let run = RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
-    let (_, evidence) = violations(&verdict).find(|(id, _)| id == failure)?;
+    let (_, evidence) = violations(&verdict).find(|(id, _)| id == violation)?;
     Some(ci::evidence(evidence, &Inputs { history: &history, verdict: &verdict, run: &run }))
 }
 
@@ -294,7 +294,7 @@ mod tests {
     /// Returns the names of the violations of a run whose only checker has this evidence.
     fn names(evidence: Vec<Evidence>) -> Vec<String> {
         let check = CheckVerdict::new("isolation", Validity::Invalid, "wrong".to_owned(), Vec::new());
-        let violations = Failure::all(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
+        let violations = Violation::all(&Verdict::of(vec![CheckVerdict { evidence, ..check }]));
         assert!(violations.iter().all(|violation| violation.id.checker == "isolation"));
         violations.into_iter().map(|violation| violation.id.to_string()).collect()
     }
@@ -319,7 +319,7 @@ mod tests {
         let mut lines = Vec::new();
         write_json_lines(&mut lines, history.events()).expect("written");
         std::fs::write(directory.history(), lines).expect("written");
-        let id = |anomaly| FailureId { anomaly: Some(anomaly), ..FailureId::of_checker("linearizable") };
+        let id = |anomaly| ViolationId { anomaly: Some(anomaly), ..ViolationId::of_checker("linearizable") };
         let text = evidence(directory.path(), &id(Anomaly::StaleRead)).expect("evidence");
         assert!(text.contains("├─────┤") && text.ends_with("read → 0"), "{text}");
         assert_eq!(evidence(directory.path(), &id(Anomaly::VanishedObject)), None);

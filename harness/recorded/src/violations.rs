@@ -1,9 +1,9 @@
 //! Groups the violations of a run, with one [`ViolationSummary`] for each group. Nothing here changes a verdict.
 
 use labrys_checker::Checker as _;
-use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::invariants::{RECOVERY, RUN_COMPLETED};
 use labrys_checker::verdict::{Anomaly, Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
 use labrys_common::config::TestConfig;
 use labrys_common::output::MOVED_OUT;
 use labrys_common::run_directory::RunDirectory;
@@ -16,46 +16,47 @@ use crate::runs::{node_logs, read_json, read_text};
 pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSummary> {
     let verdict = read_json::<Verdict>(&directory.verdict()).filter(|it| it.validity != Validity::Valid);
     let Some(verdict) = verdict else { return Vec::new() };
-    // The run may come from another machine, without its system.
+    // If the run was copied from another machine, the system's directory may be missing. No bug is known then.
     let bugs = bugs::known(&config.system).unwrap_or_default();
-    let mut files = vec![config.to_toml()];
+    // A known bug is recognized by patterns in the run's options, its faults and the nodes' logs.
+    let mut searched_texts = vec![config.to_toml()];
     if !bugs.is_empty() {
-        files.extend(read_text(&directory.schedule()));
-        files.extend(node_logs(directory).into_iter().map(|log| log.text));
+        searched_texts.extend(read_text(&directory.schedule()));
+        searched_texts.extend(node_logs(directory).into_iter().map(|log| log.text));
     }
-    let of_steady_runs = read_json::<Vec<Verdict>>(&directory.steady_verdicts())
-        .map(|all| Vec::from_iter(all.iter().flat_map(failures)));
+    let violations_without_clock_steps = read_json::<Vec<Verdict>>(&directory.steady_verdicts())
+        .map(|all| Vec::from_iter(all.iter().flat_map(of_verdict)));
     let own_path = format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
     let moved_path = format!(
         "{MOVED_OUT}/{}/{}/",
         config.name,
         directory.path().file_name().unwrap_or_default().display()
     );
-    let describe = |failure: &Failure| {
+    let describe = |violation: &Violation| {
         let plain = ViolationSummary {
-            needs_clock_step: of_steady_runs
+            needs_clock_step: violations_without_clock_steps
                 .as_ref()
-                .is_some_and(|all| !all.iter().any(|it| it.id.is_alike(&failure.id))),
+                .is_some_and(|all| !all.iter().any(|it| it.id.is_alike(&violation.id))),
             is_undecided: verdict.validity == Validity::Unknown,
-            message: failure.to_string().replace(&own_path, "").replace(&moved_path, ""),
-            ..of_failure(failure)
+            message: violation.to_string().replace(&own_path, "").replace(&moved_path, ""),
+            ..of_violation(violation)
         };
-        match bugs.iter().find(|bug| bug.looks_like(&plain.message, &files)) {
+        match bugs.iter().find(|bug| bug.looks_like(&plain.message, &searched_texts)) {
             Some(bug) => ViolationSummary { name: bug.name.clone(), known: Some(reference(bug)), ..plain },
             None => plain,
         }
     };
-    distinct(failures(&verdict).iter().map(describe))
+    distinct(of_verdict(&verdict).iter().map(describe))
 }
 
 /// Returns the summaries for a run whose directory was not kept.
-pub fn summarize(violations: &[Failure]) -> Vec<ViolationSummary> {
-    distinct(violations.iter().map(of_failure))
+pub fn summarize(violations: &[Violation]) -> Vec<ViolationSummary> {
+    distinct(violations.iter().map(of_violation))
 }
 
-fn of_failure(failure: &Failure) -> ViolationSummary {
-    let name = FailureId { anomaly: None, ..failure.id.clone() }.to_string();
-    ViolationSummary { name, message: failure.to_string(), ..ViolationSummary::default() }
+fn of_violation(violation: &Violation) -> ViolationSummary {
+    let name = ViolationId { anomaly: None, ..violation.id.clone() }.to_string();
+    ViolationSummary { name, message: violation.to_string(), ..ViolationSummary::default() }
 }
 
 fn distinct(violations: impl Iterator<Item = ViolationSummary>) -> Vec<ViolationSummary> {
@@ -65,18 +66,18 @@ fn distinct(violations: impl Iterator<Item = ViolationSummary>) -> Vec<Violation
 
 /// Returns the violations, or else the first undecided check of a complete run. A crashed node that does not
 /// recover counts as one violation, not two.
-fn failures(verdict: &Verdict) -> Vec<Failure> {
-    let mut failures = Failure::all(verdict);
-    if failures.iter().any(|failure| failure.id.anomaly == Some(Anomaly::NodeCrash)) {
-        failures.retain(|failure| failure.id.checker != RECOVERY.name());
+fn of_verdict(verdict: &Verdict) -> Vec<Violation> {
+    let mut violations = Violation::all(verdict);
+    if violations.iter().any(|violation| violation.id.anomaly == Some(Anomaly::NodeCrash)) {
+        violations.retain(|violation| violation.id.checker != RECOVERY.name());
     }
     let was_cut_short =
         verdict.checks.iter().any(|it| it.checker == RUN_COMPLETED.name() && it.validity != Validity::Valid);
-    if failures.is_empty() && !was_cut_short {
+    if violations.is_empty() && !was_cut_short {
         let undecided = verdict.checks.iter().find(|check| check.validity == Validity::Unknown);
-        failures.extend(undecided.map(Failure::from));
+        violations.extend(undecided.map(Violation::from));
     }
-    failures
+    violations
 }
 
 /// `ZOOKEEPER-4394, fixed in 3.9.3 (https://…)`.

@@ -38,30 +38,30 @@ pub struct Bug {
 
 /// Regular expressions by which a bug is recognized.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table with `failure` and `with`")]
+#[serde(deny_unknown_fields, expecting = "a table with `violation` and `with`")]
 pub struct Signature {
-    /// For the failure, as `CHECKER/ANOMALY: MESSAGE`.
-    failure: String,
+    /// For the violation, as `CHECKER/ANOMALY: MESSAGE`.
+    violation: String,
     /// Each must be found in the run's options, in its faults, or in a log of a node.
     #[serde(default)]
     with: Vec<String>,
 }
 
 impl Bug {
-    /// Returns whether a `failure` of a run with these `files` has the bug's signature.
-    pub fn looks_like(&self, failure: &str, files: &[String]) -> bool {
+    /// Returns whether a `violation` of a run with these `files` has the bug's signature.
+    pub fn looks_like(&self, violation: &str, files: &[String]) -> bool {
         let Some(signature) = &self.signature else { return false };
         let is_in = |pattern: &str, text: &str| {
             RegexBuilder::new(pattern).multi_line(true).build().is_ok_and(|it| it.is_match(text))
         };
-        is_in(&signature.failure, failure)
+        is_in(&signature.violation, violation)
             && signature.with.iter().all(|pattern| files.iter().any(|file| is_in(pattern, file)))
     }
 
     /// Like [`Bug::looks_like`], for a run whose files are not complete yet.
-    pub fn may_look_like(&self, failure: &str) -> bool {
+    pub fn may_look_like(&self, violation: &str) -> bool {
         let signature = self.signature.clone().map(|signature| Signature { with: Vec::new(), ..signature });
-        Bug { signature, ..self.clone() }.looks_like(failure, &[])
+        Bug { signature, ..self.clone() }.looks_like(violation, &[])
     }
 
     /// Returns the options of the test that reproduces the bug or, if `is_control`, those of its control.
@@ -82,7 +82,7 @@ impl Bug {
         let parsed: Bug = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        for pattern in parsed.signature.iter().flat_map(|it| it.with.iter().chain([&it.failure])) {
+        for pattern in parsed.signature.iter().flat_map(|it| it.with.iter().chain([&it.violation])) {
             Regex::new(pattern)
                 .map_err(|error| invalid("signature", format!("{}: {error}", path.display())))?;
         }

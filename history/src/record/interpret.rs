@@ -31,6 +31,8 @@ impl Interpreter<'_> {
             recorded: Recorded {
                 success: ending.says_ok,
                 expected: record.has(Role::Expected),
+                time_without_unit: !record.is_jepsen
+                    && (record.lacks_unit(Role::Start) || record.lacks_unit(Role::Time)),
                 ..Recorded::default()
             },
             f: Some(f.clone()),
@@ -190,7 +192,19 @@ impl Interpreter<'_> {
     }
 }
 
+fn missing_unit(name: &str) -> String {
+    format!(
+        "expected the names of the start, and of the end or duration, to have units: _ns, _us, _ms or _s. The {name} has none. If your \
+         field is called `{name}` and is in microseconds, add --field {name}={name}_us"
+    )
+}
+
 impl Record {
+    /// Returns whether the record has this time, and neither its name nor its value gives a unit.
+    fn lacks_unit(&self, role: Role) -> bool {
+        self.units_ns[role as usize] == 0 && self.get(role).is_some_and(|time| !times::has_unit(time))
+    }
+
     /// Returns the start and the end, which is `None` if the operation never ended.
     fn take_interval(&mut self) -> Result<(Time, Option<Time>), String> {
         self.standard[Role::End as usize].take_if(|end| *end == Value::Int(i64::MAX));
@@ -201,11 +215,15 @@ impl Record {
         let is_alike =
             |end: Time| start.number() < 1e9 || end.number() < 100.0 * start.number() || end.number() > 9e18;
         let end = match (self.take_time(Role::End)?, self.take_time(Role::Duration)?) {
-(None, None) => return Ok((start, None)),
-(Some((end, has_unit)), _) if has_unit == start_has_unit && (has_unit || is_alike(end)) => end,
-(None, Some((duration, true))) if start_has_unit => Time::Whole(start.in_ns(1).saturating_add(duration.in_ns(1))),
-_ => return Err("expected the names of the start, and of the end or duration, to have units: _ns, _us, _ms or _s. Rename them, as in --field start=start_us".to_owned()),
-};
+            (None, None) => return Ok((start, None)),
+            (Some((end, has_unit)), _) if has_unit == start_has_unit && (has_unit || is_alike(end)) => end,
+            (None, Some((duration, true))) if start_has_unit => {
+                Time::Whole(start.in_ns(1).saturating_add(duration.in_ns(1)))
+            }
+            _ if !start_has_unit => return Err(missing_unit("start")),
+            (Some(_), _) => return Err(missing_unit("end")),
+            (None, Some(_)) => return Err(missing_unit("duration")),
+        };
         Ok((start, Some(end)))
     }
 

@@ -17,7 +17,8 @@ fn unknown_code(value: &Value) -> String {
     let names = Outcome::CODES.map(|(outcome, _)| outcome.name()).join(", ");
     let option = argument("outcome", &format!("{}=OUTCOME", code(value)));
     format!(
-        "the outcome {} is not a standard code. If it always means one of {names}, add {option}",
+        "the outcome {} is not a standard code. If it always means one of {names}, add {option} (for an absent key or a false \
+         condition, `fail` would hide a wrong answer)",
         visible(value)
     )
 }

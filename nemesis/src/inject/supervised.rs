@@ -38,9 +38,9 @@ fn impaired<'a>(node: &Node<'a>) -> Result<(Vec<&'a str>, Impairment), StepError
     let Fault::Network { fault, .. } = node.fault.resolved else { return Err("not a fault of links".into()) };
     let LinkFault { loss_permille, reorder_permille, corrupt_permille, delay_ms, growth_ms, .. } = fault;
     let impairment = Impairment::Degrade(Degradation {
-        least_us: delay_ms * 1_000,
+        min_us: delay_ms * 1_000,
         // A growing delay has no jitter.
-        most_us: delay_ms * if growth_ms == 0 { 2_000 } else { 1_000 },
+        max_us: delay_ms * if growth_ms == 0 { 2_000 } else { 1_000 },
         growth_us: growth_ms * 1_000,
         kbit_per_s: fault.bandwidth_kbit,
         // TCP repairs all three in the same way.

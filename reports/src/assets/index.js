@@ -97,7 +97,7 @@
     const system = [run.system, " ", element("span", { class: "soft" }, run.testbed)];
     const cells = [
       [run.link ? element("a", { href: run.link }, badge) : badge],
-      [finding(run)],
+      [reasonOf(run)],
       [run.name],
       system,
       [run.workload],
@@ -114,7 +114,7 @@
    * Renders the reason for a run's verdict. For a run without a report, it also shows the command that writes one.
    * @param {Run} run
    */
-  function finding(run) {
+  function reasonOf(run) {
     if (!run.reason) return "";
     const command = run.command ? element("p", {}, element("code", {}, run.command)) : "";
     return element("details", {}, element("summary", {}, run.anomaly || "reason"), element("p", {}, run.reason), command);

@@ -11,7 +11,7 @@ use labrys_history::{Completion, Operation, Process};
 use maud::{Markup, html};
 
 use crate::describe::{display_name, shortened};
-use crate::facts::{Facts, OUTCOMES, outcome};
+use crate::facts::{Facts, OUTCOMES, outcome_index};
 use crate::nodes::{Span, State};
 use crate::proof::{Part, Proof, Shown};
 use crate::violations::find;
@@ -124,7 +124,7 @@ fn bar(facts: &Facts<'_>, shown: &Shown, row: usize, columns: &Columns) -> Marku
     let operation = &facts.operations[shown.position];
     let index = operation.invoke_index();
     html! {
-        a.bar.(OUTCOMES[outcome(operation.completion())]).culprit[shown.part == Part::Culprit].context[shown.part == Part::Context]
+        a.bar.(OUTCOMES[outcome_index(operation.completion())]).culprit[shown.part == Part::Culprit].context[shown.part == Part::Context]
             href={ "#op=" (index) } style=(columns.style(row, invocation(operation), completion(operation))) {
             span.what { @if shown.part == Part::Culprit { "✗ " } (shown.label()) }
             " "

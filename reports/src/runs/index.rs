@@ -51,7 +51,7 @@ pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
                 }
             }
             main {
-                @if !groups.is_empty() { (failures(&groups, links)) }
+                @if !groups.is_empty() { (violations_section(&groups, links)) }
                 section #runs { h2 { "Runs" } div #table { noscript { p { "The table of runs needs JavaScript." } } } }
             }
             script type="application/json" id="runs-data" { (PreEscaped(script_safe(&data.to_string()))) }
@@ -166,9 +166,9 @@ fn row(run: &RunSummary, groups: &[usize], links: Links) -> Value {
     })
 }
 
-fn failures(groups: &[Group<'_>], links: Links) -> Markup {
+fn violations_section(groups: &[Group<'_>], links: Links) -> Markup {
     html! {
-        section #failures {
+        section #violations {
             h2 { "Violations" }
             div.scroll { table.groups {
                 caption { "A run can have several. Undecided checks are listed last." }

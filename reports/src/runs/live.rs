@@ -22,7 +22,7 @@ pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError
     let facts = Facts::of(*inputs);
     let is_invalid = inputs.verdict.validity == Validity::Invalid;
     let state = if is_running { "In progress" } else { "Ended without a report" };
-    let finding = if is_invalid {
+    let so_far = if is_invalid {
         facts.headline()
     } else if inputs.verdict.checks.is_empty() {
         "not checked yet".to_owned()
@@ -34,7 +34,7 @@ pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError
             nav { a href="/" { "All runs" } span #connection .missed role="status" {} }
             main {
                 header.(if is_invalid { "invalid" } else { "unknown" }) {
-                    h1 { span.verdict { (state) ":" } " " (finding) }
+                    h1 { span.verdict { (state) ":" } " " (so_far) }
                     @if is_invalid { p.reason { (facts.reason()) } }
                     dl.pairs { (head::properties(&facts)) }
                 }
@@ -46,7 +46,7 @@ pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError
             script { @for part in SCRIPT { (PreEscaped(part)) } }
         }
     };
-    Ok(document(&format!("{state}: {finding}"), &body))
+    Ok(document(&format!("{state}: {so_far}"), &body))
 }
 
 fn tiles(facts: &Facts<'_>) -> Markup {

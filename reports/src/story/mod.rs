@@ -13,7 +13,7 @@ use std::fmt::{self, Write as _};
 use std::net::SocketAddrV4;
 use std::path::PathBuf;
 
-use labrys_checker::failure::FailureId;
+use labrys_checker::violation::ViolationId;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +35,7 @@ const MAX_LINES: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Story {
     /// The violation that it explains.
-    pub failure: Option<FailureId>,
+    pub violation: Option<ViolationId>,
     /// The steps that matter most, in order. They fit a screen.
     pub brief: Vec<StoryStep>,
     /// A longer selection, for the HTML report.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::failure::slug;
+use labrys_checker::violation::slug;
 
 use super::pattern::Pattern;
 use super::{Access, CLIENTS, StepKind, StoryStep};

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use labrys_checker::failure::{FailureId, slug};
 use labrys_checker::observer::{CommandPhase, Observation};
 use labrys_checker::verdict::Evidence;
+use labrys_checker::violation::{ViolationId, slug};
 use labrys_history::{EventKind, Operation};
 
 use super::pattern::{Pattern, find_word};
@@ -57,7 +57,7 @@ const ALARMS: &str = "error fail fatal panic warn corrupt lost drop discard flus
 /// The violation that a story is about.
 pub struct Subject<'a> {
     facts: Facts<'a>,
-    failure: Option<FailureId>,
+    violation: Option<ViolationId>,
     proof: Proof,
     /// The nodes that the evidence names.
     nodes: BTreeSet<String>,
@@ -70,13 +70,13 @@ impl<'a> Subject<'a> {
     /// Takes the first violation with the `wanted` identity, or by default the one that reports lead with. If there is no evidence, the
     /// story is about the end of the run.
     #[must_use]
-    pub fn of(inputs: Inputs<'a>, wanted: Option<&FailureId>) -> Subject<'a> {
+    pub fn of(inputs: Inputs<'a>, wanted: Option<&ViolationId>) -> Subject<'a> {
         let _notation = inputs.history.notation().enter();
         let facts = Facts::of(inputs);
         let checks = leading_check(inputs.verdict).into_iter().chain(&inputs.verdict.checks);
         let mut all = checks
-            .flat_map(|check| check.violations().map(move |it| (FailureId::of_evidence(check, it), it)));
-        let (failure, evidence) = all.find(|(id, _)| wanted.is_none_or(|wanted| wanted == id)).unzip();
+            .flat_map(|check| check.violations().map(move |it| (ViolationId::of_evidence(check, it), it)));
+        let (violation, evidence) = all.find(|(id, _)| wanted.is_none_or(|wanted| wanted == id)).unzip();
         let proof = if let Some(Evidence::NonLinearizable(found)) = evidence {
             facts.violations.iter().find(|it| it.proof == found).map(|it| &it.shown)
         } else {
@@ -108,7 +108,7 @@ impl<'a> Subject<'a> {
                 proof.operations.iter().flat_map(|shown| Pattern::of(&all[shown.position], all)).collect()
             }
         };
-        Subject { nodes: facts.nodes_of(&proof, &events), facts, failure, proof, patterns, phase }
+        Subject { nodes: facts.nodes_of(&proof, &events), facts, violation, proof, patterns, phase }
     }
 
     /// Returns whether the violation comes from a command that ran before the history began.
@@ -182,7 +182,7 @@ impl<'a> Subject<'a> {
             }
             selector.tell(&chosen, FAULTS * scale)
         };
-        Story { failure: self.failure.clone(), brief: tell(1), full: tell(FULL_SCALE) }
+        Story { violation: self.violation.clone(), brief: tell(1), full: tell(FULL_SCALE) }
     }
 }
 

@@ -459,17 +459,17 @@ class Host:
 
     def check(self, request: dict[str, Any]) -> dict[str, Any]:
         answer: dict[str, Any] = {"violations": []}
-        for finding in _all_of("check", self.file["check"](list(self.ops.values()))):
-            if isinstance(finding, Unknown):
-                answer.setdefault("unknown", str(finding.reason))
+        for yielded in _all_of("check", self.file["check"](list(self.ops.values()))):
+            if isinstance(yielded, Unknown):
+                answer.setdefault("unknown", str(yielded.reason))
                 continue
             named: dict[str, Any] = {}
-            if isinstance(finding, Violation):
-                named, finding = {"name": finding.name, "follow": finding.follow}, (finding.message, *finding.operations)
-            message, *rest = finding if isinstance(finding, tuple) and finding else (finding,)
+            if isinstance(yielded, Violation):
+                named, yielded = {"name": yielded.name, "follow": yielded.follow}, (yielded.message, *yielded.operations)
+            message, *rest = yielded if isinstance(yielded, tuple) and yielded else (yielded,)
             ops = [op for item in rest for op in (item if isinstance(item, (list, tuple, set)) else [item])]
             if not isinstance(message, str) or not all(isinstance(op, Op) for op in ops):
-                raise _Misuse(f"`check` must yield a message and operations, but it yielded {finding!r}")
+                raise _Misuse(f"`check` must yield a message and operations, but it yielded {yielded!r}")
             answer["violations"].append({**named, "message": message, "operations": sorted({op.id for op in ops})})
         return answer
 

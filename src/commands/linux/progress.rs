@@ -50,7 +50,7 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
         }
         Message::Began(..)
         | Message::Note(_)
-        | Message::Failure(_)
+        | Message::Violation(_)
         | Message::Warning(_)
         | Message::Step(..) => bar.suspend(|| tell(message)),
     });
@@ -140,7 +140,7 @@ impl Counts {
 pub fn tell(message: Message) {
     match message {
         Message::Began(seed, directory) => eprintln!("seed {seed}  {}", directory.display()),
-        Message::Progress(line) | Message::Note(line) | Message::Failure(line) => eprintln!("{line}"),
+        Message::Progress(line) | Message::Note(line) | Message::Violation(line) => eprintln!("{line}"),
         Message::Warning(warning) => warning!("{warning}"),
         Message::Step(what, StepStatus::Works(text)) => println!("ok       {what}: {text}"),
         Message::Step(what, StepStatus::Limited(text)) => println!("limited  {what}: {text}"),

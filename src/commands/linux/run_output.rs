@@ -5,8 +5,8 @@ use std::path::Path;
 use labrys_campaign::files::from_here;
 use labrys_campaign::runs::{self, RecordedRun};
 use labrys_campaign::{CampaignFile, RunResult};
-use labrys_checker::failure::Failure;
 use labrys_checker::verdict::{Anomaly, Validity};
+use labrys_checker::violation::Violation;
 use labrys_harness::config::{Sweep, TestConfig, TestOptions};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::run_directory::RunDirectory;
@@ -130,7 +130,7 @@ pub fn print_more_seeds(options: &TestOptions, runs: &[TestConfig], system: &Sys
         format!(". Other seeds add {}", not_drawn.join("; "))
     };
     if runs.len() < RECOMMENDED_RUNS {
-        let what = if runs.iter().all(TestConfig::is_lone_command) {
+        let what = if runs.iter().all(TestConfig::is_standalone_command) {
             "another schedule"
         } else {
             "different faults, clients and options"
@@ -175,8 +175,8 @@ pub fn report(
     }
     if run.verdict.validity == Validity::Invalid {
         let is_of_test =
-            |it: &Failure| matches!(it.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand));
-        if !config.has_finally() && Failure::all(&run.verdict).iter().any(is_of_test) {
+            |it: &Violation| matches!(it.id.anomaly, Some(Anomaly::FailedTest | Anomaly::FailedCommand));
+        if !config.has_finally() && Violation::all(&run.verdict).iter().any(is_of_test) {
             println!(
                 "next    if the tests do not retry, they fail under any fault. Then add --finally COMMAND, which checks your promise after the recovery"
             );

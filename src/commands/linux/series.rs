@@ -259,11 +259,11 @@ fn execute(
     run_all(&request, &series);
 }
 
-/// Returns the directory of a run, and those of the other failures of its sweep.
+/// Returns the directory of a run, and those of the other violations of its sweep.
 fn directories(run: &RunResult) -> BTreeSet<&Path> {
     run.violates
         .iter()
-        .filter_map(|failure| run.directory_of(&failure.id))
+        .filter_map(|violation| run.directory_of(&violation.id))
         .chain(run.run_directory.as_deref())
         .collect()
 }
@@ -335,7 +335,7 @@ fn to_json(
     elapsed: Duration,
     shown: Option<&RunDirectory>,
 ) -> Value {
-    let failures = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
+    let not_valid = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
     let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
     let of_group = |Group { violation, smallest, members, .. }| {
         let seeds = Vec::from_iter(members.iter().map(|position| summaries[*position].seed));
@@ -348,7 +348,7 @@ fn to_json(
         "first_seed": first_seed,
         "runs": runs.len(),
         "wall_s": elapsed.as_secs_f64(),
-        "failures": failures.collect::<Vec<_>>(),
+        "runs_not_valid": not_valid.collect::<Vec<_>>(),
         "errors": errors.collect::<Vec<_>>(),
         "run_directory": shown.map(|directory| directory.path().display().to_string()),
     })

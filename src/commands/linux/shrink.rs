@@ -169,7 +169,7 @@ fn report_result(
         format!("{how}: {rate} runs fail in the same way")
     };
     write_file(&file, format!("{}\n# {measured}\n", shrunk.to_toml(rate)))?;
-    eprintln!("{}", shrunk.failure);
+    eprintln!("{}", shrunk.violation);
     eprintln!("before: {}\nafter:  {}", shrunk.before.describe(), shrunk.after.describe());
     let end = match (shrunk.is_minimal, shrunk.runs >= arguments.runs) {
         (true, _) => "nothing left to try",
@@ -190,8 +190,8 @@ fn report_result(
         print_json(&json!({
             "schema": 1,
             "file": file.display().to_string(),
-            "violates": shrunk.failure.id.to_string(),
-            "what": shrunk.failure.message,
+            "violates": shrunk.violation.id.to_string(),
+            "what": shrunk.violation.message,
             "before": shrunk.before.to_json(),
             "after": shrunk.after.to_json(),
             "runs": shrunk.runs,

@@ -117,8 +117,8 @@ pub(super) fn execute(
     interrupt::install()?;
     let is_sweep = RunRequest::new(options.clone()).is_sweep();
     let limits = if is_sweep { arguments.series.for_sweep() } else { arguments.series.clone() };
-    if limits.is_series(is_sweep || options.failure.is_some()).map_err(Failure::usage)? {
-        if options.failure.is_some() && options.capabilities().replays {
+    if limits.is_series(is_sweep || options.violation.is_some()).map_err(Failure::usage)? {
+        if options.violation.is_some() && options.capabilities().replays {
             warning!(
                 "a series does not decide whether this file's violation is fixed. For that, run it without --test-count, --repeat and --budget"
             );
@@ -147,7 +147,7 @@ pub(super) fn execute(
     }
     let directory = result.directory().map_err(Failure::of)?;
     // The test of a fix may report a variation of the run.
-    let config = if request.options.failure.is_some() {
+    let config = if request.options.violation.is_some() {
         TestConfig { groups: config.groups, ..directory.read_config()? }
     } else {
         run_output::as_performed(config, &directory)?

@@ -9,14 +9,14 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use include_dir::{Dir, include_dir};
-use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Verdict;
+use labrys_checker::violation::Violation;
 use labrys_harness::config::{ConfigError, TestConfig, TestOptions};
 use labrys_seed::Seed;
 use labrys_store::raft::Defect;
 use serde::Deserialize;
 
-use crate::{Config, Options, failure, simulate};
+use crate::{Config, Options, simulate, violation};
 
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../defects");
 
@@ -129,13 +129,13 @@ impl DefectFile {
         campaign(self) == campaign(other)
     }
 
-    /// Returns the first failure in `verdict` that counts as detecting the defect. Some faults, such as disk corruption, can make even a
+    /// Returns the first violation in `verdict` that counts as detecting the defect. Some faults, such as disk corruption, can make even a
     /// correct store fail. If the campaign injects such faults, the file's `counts` lists the properties and checkers whose violation
     /// points to the defect itself.
-    fn failure(&self, verdict: &Verdict) -> Option<Failure> {
+    fn violation(&self, verdict: &Verdict) -> Option<Violation> {
         let counts = &self.contents.counts;
-        let is_counted = |failure: &Failure| counts.is_empty() || counts.contains(&failure.id.checker);
-        failure::all(verdict).into_iter().find(is_counted)
+        let is_counted = |violation: &Violation| counts.is_empty() || counts.contains(&violation.id.checker);
+        violation::all(verdict).into_iter().find(is_counted)
     }
 }
 
@@ -155,8 +155,8 @@ pub struct SearchResult {
     pub runs: u64,
     /// Simulated time of these runs.
     pub simulated: Duration,
-    /// The run that exposed the defect, and its failure.
-    pub found: Option<(Config, Failure)>,
+    /// The run that exposed the defect, and its violation.
+    pub found: Option<(Config, Violation)>,
 }
 
 /// Number of consecutive seeds reserved for each search, so that searches with different numbers use different seeds.
@@ -168,7 +168,7 @@ pub fn seed_of(search: u64, run: u64) -> Seed {
 }
 
 /// Runs the simulated campaign of `file` with successive seeds until a run fails or the budget is spent. `number` selects the range of
-/// seeds. If `is_defective` is false, the campaign runs against the correct store, so any failure is a false positive. Deterministic.
+/// seeds. If `is_defective` is false, the campaign runs against the correct store, so any violation is a false positive. Deterministic.
 pub fn search(
     file: &DefectFile,
     number: u64,
@@ -183,8 +183,8 @@ pub fn search(
         result.runs += 1;
         result.simulated += simulated.simulated;
         spent += simulated.simulated.max(Duration::from_secs(1));
-        if let Some(failure) = file.failure(&simulated.verdict) {
-            result.found = Some((config, failure));
+        if let Some(violation) = file.violation(&simulated.verdict) {
+            result.found = Some((config, violation));
             break;
         }
     }

@@ -27,13 +27,13 @@ const AFTERMATH_NS: u64 = 5_000_000;
 const MESSAGES_LOGGED: usize = 200;
 
 /// Simulates a failing run again with tracing, and draws the messages leading up to its first violation into `file`.
-pub fn draw_failure(config: &Config, file: &Path) -> anyhow::Result<()> {
+pub fn draw_violation(config: &Config, file: &Path) -> anyhow::Result<()> {
     let simulated = crate::run::traced(config)?;
     write_file(file, before_violation(&config.test, &simulated))
 }
 
-/// Like [`draw_failure`], but writes the diagram into a run directory. Also writes each node's part of the trace as its log.
-pub fn trace_failure(config: &Config, directory: &RunDirectory) -> anyhow::Result<()> {
+/// Like [`draw_violation`], but writes the diagram into a run directory. Also writes each node's part of the trace as its log.
+pub fn trace_violation(config: &Config, directory: &RunDirectory) -> anyhow::Result<()> {
     let simulated = crate::run::traced(config)?;
     let to_ns = violation(&simulated).0 + AFTERMATH_NS;
     for (node, name) in config.test.node_names().iter().enumerate() {

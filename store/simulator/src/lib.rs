@@ -15,8 +15,8 @@
 //! - [`explore`]: exhaustive model checking of a tiny cluster.
 //! - [`oracles`]: safety invariants, checked at every step.
 //! - `liveness`: progress checks after all faults are undone.
-//! - [`failure`]: how a run failed. [`defects`]: the store's known bugs, and the test configuration that exposes each.
-//! - [`trace`]: the messages between nodes, for a [`diagram`]. [`shrink`]: smaller runs with the same failure.
+//! - [`violation`]: what a run violated. [`defects`]: the store's known bugs, and the test configuration that exposes each.
+//! - [`trace`]: the messages between nodes, for a [`diagram`]. [`shrink`]: smaller runs with the same violation.
 
 mod clock;
 mod config;
@@ -25,7 +25,6 @@ pub mod diagram;
 mod environment;
 mod event_queue;
 pub mod explore;
-pub mod failure;
 mod faults;
 mod interpreter;
 mod liveness;
@@ -37,6 +36,7 @@ mod run;
 pub mod scenario;
 pub mod shrink;
 pub mod trace;
+pub mod violation;
 mod watches;
 mod world;
 

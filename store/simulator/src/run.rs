@@ -346,30 +346,30 @@ fn clock_origin_ns(world: &World) -> u64 {
     if world.origin_ns == u64::MAX { 0 } else { world.origin_ns }
 }
 
-/// Records the findings of the oracles and of the liveness checks, and closes the history.
+/// Records the results of the oracles and of the liveness checks, and closes the history.
 fn record_end(world: &mut World, ended: &Ended) {
     let mut seen = BTreeSet::new();
     let violations = world.oracles.violations.iter().filter(|violation| seen.insert(violation.property));
     let mut events: Vec<_> = violations
         .map(|found| Violation { at_ns: found.at_ns.saturating_sub(clock_origin_ns(world)), ..found.clone() })
         .map(|violation| {
-            Observation::finding(violation.property.name(), Validity::Invalid, &violation.to_string())
+            Observation::check_result(violation.property.name(), Validity::Invalid, &violation.to_string())
         })
         .collect();
     if events.is_empty() && world.config.checks == Checks::All {
-        events.push(Observation::finding(
+        events.push(Observation::check_result(
             "oracles",
             Validity::Valid,
             "the nodes' internal state met Raft's invariants",
         ));
     }
     events.extend(match ended {
-        Ended::Completed => Some(Observation::finding(
+        Ended::Completed => Some(Observation::check_result(
             "available",
             Validity::Valid,
             "the cluster met the simulator's deadline for progress after the faults",
         )),
-        Ended::Unavailable { what } => Some(Observation::finding("available", Validity::Invalid, what)),
+        Ended::Unavailable { what } => Some(Observation::check_result("available", Validity::Invalid, what)),
         Ended::Interrupted(interrupted) => {
             let reason = format!("{interrupted} after {:.1} simulated s", world.time_ns() as f64 / 1e9);
             Some(Observation::StoppedEarly { what: reason })

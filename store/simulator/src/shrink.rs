@@ -1,6 +1,6 @@
 //! Shrinking in the simulator.
 //!
-//! Any reduction changes all later random choices, so the original seed may no longer trigger the failure. Each candidate is therefore
+//! Any reduction changes all later random choices, so the original seed may no longer trigger the violation. Each candidate is therefore
 //! tried with several seeds, and keeps the first seed with which it fails.
 //!
 //! Shrinking also preserves the cause. If the original run passes once its defects are disabled, then a candidate must pass without them
@@ -15,7 +15,7 @@ use labrys_harness::config::TestConfig;
 use labrys_history::{Event, Process};
 use labrys_nemesis::{Scheduled, TimedFault};
 
-use crate::{Config, Simulated, SimulationOptions, failure, simulate};
+use crate::{Config, Simulated, SimulationOptions, simulate, violation};
 
 /// Changes that make the environment plainer.
 const SIMPLIFICATIONS: [fn(&mut SimulationOptions); 4] = [
@@ -36,13 +36,13 @@ pub fn shrink(
     let simulated = simulate(config)?;
     let Some(failed) = failed(&config.test, &simulated, violates) else { return Ok(None) };
     let before = failed.size;
-    let violates = violates.unwrap_or(&failed.failure.id.checker).to_owned();
+    let violates = violates.unwrap_or(&failed.violation.id.checker).to_owned();
     let blames_defect = !config.test.defect.is_empty() && !fails_without_defect(config, &violates);
     let simulation =
         RefCell::new(SimulationOptions { violates: Some(violates.clone()), ..config.simulation.clone() });
     let trials = &mut Simulations { simulation: &simulation, violates, blames_defect };
     let mut search =
-        Search { best: config.test.clone(), failed, runs: 1, limits, required_failures: 1, trials, report };
+        Search { best: config.test.clone(), failed, runs: 1, limits, required_violations: 1, trials, report };
     let listed = search.accept(explicit(&config.test, &simulated));
     let is_minimal = listed.and_then(|_| reduce(&mut search, &simulation)).is_ok();
     let shrunk = search.finish(before, is_minimal);
@@ -105,7 +105,7 @@ fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) ->
         |event: &&Event| event.process != Process::observer() && event.process != Process::nemesis();
     let last = simulated.history.events().iter().rev().find(is_client_event);
     Some(Failed {
-        failure: failure::first(&simulated.verdict, violates)?,
+        violation: violation::first(&simulated.verdict, violates)?,
         size: Size::of(config, simulated.schedule.len(), &simulated.history, simulated.simulated),
         last_ms: last.map_or(0, |event| event.time_ns.div_ceil(1_000_000)),
     })
@@ -115,7 +115,7 @@ fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) ->
 fn fails_without_defect(config: &Config, violates: &str) -> bool {
     let mut correct = config.clone();
     correct.test.defect.clear();
-    simulate(&correct).is_ok_and(|simulated| failure::first(&simulated.verdict, Some(violates)).is_some())
+    simulate(&correct).is_ok_and(|simulated| violation::first(&simulated.verdict, Some(violates)).is_some())
 }
 
 /// Returns `config` with an explicit list of the injected faults, each aimed at the nodes that it actually hit.
@@ -138,6 +138,6 @@ pub fn reproductions(
 ) -> impl Iterator<Item = anyhow::Result<Option<Config>>> {
     (0..).map(move |attempt| {
         let config = Config { test: reseeded(&config.test, "reproduction", attempt), ..config.clone() };
-        Ok(failure::first(&simulate(&config)?.verdict, violates).map(|_| config))
+        Ok(violation::first(&simulate(&config)?.verdict, violates).map(|_| config))
     })
 }

@@ -10,7 +10,7 @@ use labrys_seed::{Rng, Seed};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use super::sheet::Sheet;
-use crate::case::{Case, Findings, exit_code};
+use crate::case::{Case, Results, exit_code};
 use crate::common::{INVALID, UNKNOWN, USAGE, finish, labrys, root};
 use crate::habits::Files;
 use crate::history::{History, Operation};
@@ -86,14 +86,14 @@ pub fn generated(amount: &Amount) -> Vec<Sample> {
         let count =
             if subject.level.is_none() { amount.histories_per_model } else { amount.histories_per_level };
         for seed in seeds(&subject, count) {
-            let (name, mut findings) = (subject.name(), Findings::default());
+            let (name, mut results) = (subject.name(), Results::default());
             let (origin, random) = (format!("{name}/{seed}"), Seed(seed as u64).fork(&name));
             let start = subject.starts[(seed + name.len()) % subject.starts.len()];
             let is_valid = !amount.has_invalid || (seed + name.len()).is_multiple_of(2);
             let Some(case) =
-                Case::generate(&subject, (start, is_valid), random, origin.clone(), &mut findings)
+                Case::generate(&subject, (start, is_valid), random, origin.clone(), &mut results)
             else {
-                panic!("{}", findings.failures.concat())
+                panic!("{}", results.failures.concat())
             };
             let mut styles = case.styles();
             styles.retain(|style| case.expected_code(*style) != USAGE);

@@ -70,7 +70,7 @@ fn correct_store(home: &Path) {
 
 fn defective_store(home: &Path) {
     fs::write(home.join("faults.toml"), FAULTS).unwrap();
-    // The series stops at the first failure. The later seeds are there in case a change shifts the schedule.
+    // The series stops at the first violation. The later seeds are there in case a change shifts the schedule.
     run(home, "sim faults.toml --defect follower-read --seed 1 --test-count 20 --jobs 1")
         .expect_code(INVALID);
     let directory = home.join("labrys-runs/latest");

@@ -11,7 +11,7 @@ use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
 use labrys_history::{EventKind, History, Operation};
 use serde::Deserialize;
 
-use crate::process::{Capability, Failure, Program, ProgramError};
+use crate::process::{Capability, Failure, Include, Program, ProgramError};
 use crate::wire::{self, ALL, BATCH, OperationsResponse};
 use crate::worker::is_past;
 
@@ -87,6 +87,10 @@ struct ProgramChecker(Program, Capability);
 impl Checker for ProgramChecker {
     fn name(&self) -> &str {
         if self.1 == Capability::Step { Linearizable::NAME } else { self.0.name() }
+    }
+
+    fn skips_failed_operations(&self) -> bool {
+        self.1 == Capability::Step && !self.0.hello.include.contains(&Include::Failed)
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {

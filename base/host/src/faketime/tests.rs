@@ -110,9 +110,9 @@ proptest! {
             let next = setting.at_rate(now_ns, rate_permille);
             let begins_ns = now_ns + late_ns;
             let gap_ns = next.reading_ns(begins_ns) - setting.reading_ns(begins_ns);
-            let most_ns = INSTALL_WINDOW_NS * i64::try_from(rate_permille.abs_diff(setting.rate_permille)).unwrap() / 1000;
+            let max_ns = INSTALL_WINDOW_NS * i64::try_from(rate_permille.abs_diff(setting.rate_permille)).unwrap() / 1000;
             // Allow for two roundings.
-            prop_assert!((-2..=most_ns + 2).contains(&gap_ns), "{gap_ns}");
+            prop_assert!((-2..=max_ns + 2).contains(&gap_ns), "{gap_ns}");
             setting = next.jumped(number, jump_ms.cast_signed());
             prop_assert!(setting.command().len() < 255);
             prop_assert_eq!(FakeTime::read(&setting.text()), Some(setting.clone()));

@@ -177,7 +177,8 @@ impl Model for Counter {
                 format!("read {read}, but the counter is {current}")
             }
             CounterCall::AddAndTotal(added, returned) => {
-                format!("added {added} and got {returned}, but the counter is {current}")
+                let expected = current + i128::from(*added);
+                format!("added {added} to {current} and got {returned} instead of {expected}")
             }
         }
     }

@@ -348,8 +348,8 @@ impl Checker for LeaseTtl {
                 lacks_ttl |= state.ttl_ns.is_none();
                 promises += state.promises.len() as u64;
                 // A system may grant a shorter TTL than the one that was asked for.
-                let findings = if state.ttl_ns.is_some() { &mut violations } else { &mut suspicions };
-                findings.extend(early_expiry(&key, *lease, state, &faults, &mut checked));
+                let list = if state.ttl_ns.is_some() { &mut violations } else { &mut suspicions };
+                list.extend(early_expiry(&key, *lease, state, &faults, &mut checked));
                 violations.extend(missing_expiry(&key, *lease, state, &faults, &leaders_ns, &updates));
             }
         }

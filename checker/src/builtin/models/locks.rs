@@ -426,18 +426,14 @@ fn open_reentrant_mutex(operations: &[Operation<'_>]) -> Linearizable {
     }
     let held = by_caller.iter().flat_map(|(client, own)| {
         // All counts that the client can never release entirely are alike.
-        (1..=most_released(own) + 1).map(|permits| Held {
-            permits,
-            client: Some(client.clone()),
-            token: None,
-        })
+        (1..=max_released(own) + 1).map(|permits| Held { permits, client: Some(client.clone()), token: None })
     });
     let starts = held.chain([Held::default()]).map(Belief::Exact).collect();
     inference::open(Lock { rules: &REENTRANT, permits: u64::MAX, initial: Held::default() }, starts)
 }
 
 /// Returns how far the releases among `operations` can ever be ahead of the acquisitions.
-fn most_released(operations: &[Operation<'_>]) -> u64 {
+fn max_released(operations: &[Operation<'_>]) -> u64 {
     let change = |operation: &Operation<'_>| match (operation.f(), operation.completion()) {
         ("acquire", Completion::Ok { .. }) => Some((operation.completed_at()?, 1)),
         ("release", Completion::Ok { .. } | Completion::Info { .. }) => Some((operation.invoked_at(), -1)),

@@ -28,9 +28,9 @@ use labrys_search::budget::{Exhausted, Meter};
 use super::accesses::{Accesses, Read};
 use super::consistency::{Level, Levels};
 use super::contradiction::{self, Describe, Orders};
-use super::findings::Findings;
 use super::history::{Action, INITIAL, MicroOp, NONE, Transactions, end_of, sessions_of};
 use super::list_append::Lists;
+use super::results::Results;
 use super::rw_register::{Assumption, Registers};
 use super::seen::{self, Constraint, SessionOrders};
 use super::sequence::Effort;
@@ -80,7 +80,7 @@ const DECIDED: [(&str, Axiom, Order); 14] = [
 /// Up to this level, every violation shows up as an anomaly even if the version order is unknown, so no decider is needed.
 const SHOWN_BY_ANOMALIES: &str = "strong-read-committed";
 
-/// Decides the requested level, unless the anomalies in `findings` already do. `lists` is the version order for list
+/// Decides the requested level, unless the anomalies in `results` already do. `lists` is the version order for list
 /// histories.
 ///
 /// # Errors
@@ -89,30 +89,30 @@ pub(super) fn decide(
     isolation: &Isolation,
     transactions: &mut Transactions<'_>,
     lists: Option<&Lists>,
-    findings: &mut Findings,
+    results: &mut Results,
     meter: &Meter<'_>,
 ) -> Result<(), Exhausted> {
     let level = isolation.level;
-    let mut doubtful = findings.doubtful();
+    let mut doubtful = results.doubtful();
     if doubtful.contains(level) || Level::expect_named(SHOWN_BY_ANOMALIES).included().contains(level) {
         return Ok(());
     }
     // Parallel snapshot isolation forbids cycles with fewer than two anti-dependencies (Cerone and Gotsman, "Analysing snapshot
     // isolation", 2016). Elle's lattice does not record this, so it is checked here.
     let forbidden = if level == Level::expect_named("parallel-snapshot-isolation") {
-        findings.worst(Level::expect_named("consistent-view"))
+        results.worst(Level::expect_named("consistent-view"))
     } else if level == Level::expect_named("update-serializable") {
-        findings.against_update_serializability()
+        results.against_update_serializability()
     } else {
         None
     };
     if let Some(anomaly) = forbidden.cloned() {
         let violates = vec![level.name().to_owned()];
-        findings.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
+        results.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
         return Ok(());
     }
     // If the lists show the whole version order, the graph is Adya's.
-    if level == Level::expect_named("update-serializable") && lists.is_some() && findings.unordered == 0 {
+    if level == Level::expect_named("update-serializable") && lists.is_some() && results.unordered == 0 {
         return Ok(());
     }
     let levels = DECIDED.iter().map(|&(name, axiom, order)| (Level::expect_named(name), axiom, order));
@@ -131,7 +131,7 @@ pub(super) fn decide(
         let check = AxiomCheck { isolation, lists, axiom };
         let Some(violation) = check.violation(order, transactions, meter)? else { return Ok(()) };
         if other == level {
-            findings.violation = Some(violation);
+            results.violation = Some(violation);
             return Ok(());
         }
         doubtful = doubtful.union(Levels::of([other]).with_stronger());
@@ -140,11 +140,11 @@ pub(super) fn decide(
         && let Some(violation) =
             (AxiomCheck { isolation, lists, axiom }).violation(order, transactions, meter)?
     {
-        findings.violation = Some(violation);
+        results.violation = Some(violation);
         return Ok(());
     }
     let why = "stronger levels are violated, and Labrys has no exact check for this one";
-    findings.give_up(Levels::of([level]), why.to_owned());
+    results.give_up(Levels::of([level]), why.to_owned());
     Ok(())
 }
 
@@ -227,9 +227,9 @@ impl AxiomCheck<'_> {
             return Vec::new();
         }
         // Discard the anomalies that this inference finds: the first pass has already reported them.
-        let mut findings = Findings::default();
-        let accesses = within::accesses(transactions, true, &mut findings);
-        Registers::infer(transactions, &accesses, assumption, &mut findings).order_of_writes(transactions)
+        let mut results = Results::default();
+        let accesses = within::accesses(transactions, true, &mut results);
+        Registers::infer(transactions, &accesses, assumption, &mut results).order_of_writes(transactions)
     }
 
     /// Looks for anomalies again, under the assumption about each key that the level itself implies, e.g. linearizable keys for
@@ -244,11 +244,11 @@ impl AxiomCheck<'_> {
         if self.lists.is_some() || assumption <= self.isolation.assumption {
             return Ok(None);
         }
-        let mut findings = Findings::default();
+        let mut results = Results::default();
         let isolation = Isolation { assumption, ..self.isolation.clone() };
-        isolation.find_anomalies(transactions, &mut findings, meter)?;
+        isolation.find_anomalies(transactions, &mut results, meter)?;
         let violates = vec![level.name().to_owned()];
-        let anomaly = findings.worst(level).cloned();
+        let anomaly = results.worst(level).cloned();
         Ok(anomaly.map(|anomaly| Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly })))
     }
 

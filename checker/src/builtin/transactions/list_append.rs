@@ -20,9 +20,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::anomalies::Phenomenon;
 use super::explain::{VersionOrder, brief};
-use super::findings::Findings;
 use super::graph::{Dependency, Edges};
 use super::history::{Action, INITIAL, LongestRead, MicroOp, NONE, Outcome, Transactions, Version, elements};
+use super::results::Results;
 
 /// The position of a version that appears only in reads that contradict the longest one.
 const UNCLEAR: u32 = u32::MAX - 1;
@@ -48,21 +48,21 @@ struct Longest<'h> {
 }
 
 impl Lists {
-    /// Infers the version order and records anomalies of the lists in `findings`. Lists start empty if
+    /// Infers the version order and records anomalies of the lists in `results`. Lists start empty if
     /// `is_initial_known`.
     pub fn infer(
         transactions: &mut Transactions<'_>,
         is_initial_known: bool,
-        findings: &mut Findings,
+        results: &mut Results,
     ) -> Lists {
         let reads = transactions.longest_reads.iter();
         let mut longest: Vec<_> = reads.map(|&read| Longest { read, initial: 0, aborted: None }).collect();
-        let versions = versions_of(&mut longest, transactions, is_initial_known, findings);
-        let unclear = check_reads(&longest, transactions, findings);
+        let versions = versions_of(&mut longest, transactions, is_initial_known, results);
+        let unclear = check_reads(&longest, transactions, results);
         let mut lists = Lists { order: Vec::new(), starts: vec![0], after: Vec::new() };
         lists.after = vec![NONE; transactions.versions.len()];
         for versions in &versions {
-            find_dirty_updates(versions, transactions, findings);
+            find_dirty_updates(versions, transactions, results);
             for &version in versions {
                 lists.order.extend(transactions.writer(version));
                 lists.after[version as usize] = lists.order.len() as u32;
@@ -119,7 +119,7 @@ impl Lists {
         &self,
         transactions: &Transactions<'_>,
         edges: &mut Edges,
-        findings: &mut Findings,
+        results: &mut Results,
     ) {
         // (key, transaction) for reads of the last known version, and for unobserved appends.
         let mut readers: Vec<(u32, u32)> = Vec::new();
@@ -160,7 +160,7 @@ impl Lists {
             }
         }
         unread.sort_unstable();
-        findings.unordered += unread.windows(2).filter(|pair| pair[0].0 == pair[1].0).count();
+        results.unordered += unread.windows(2).filter(|pair| pair[0].0 == pair[1].0).count();
         edges.add_anti_dependencies(readers, unread);
     }
 }
@@ -182,7 +182,7 @@ fn versions_of<'h>(
     longest: &mut [Longest<'h>],
     transactions: &mut Transactions<'h>,
     is_initial_known: bool,
-    findings: &mut Findings,
+    results: &mut Results,
 ) -> Vec<Vec<u32>> {
     let mut all = Vec::with_capacity(longest.len());
     // Whether each version has appeared in its list yet.
@@ -195,15 +195,15 @@ fn versions_of<'h>(
             let version = transactions.observe(key, element);
             is_shown.resize(transactions.versions.len(), false);
             if std::mem::replace(&mut is_shown[version as usize], true) {
-                add_element(transactions, Phenomenon::DuplicateElements, reader, version, findings);
+                add_element(transactions, Phenomenon::DuplicateElements, reader, version, results);
                 continue;
             }
             let has_appeared = |previous: u32| is_shown[previous as usize];
-            check_order_of_steps(transactions, reader, version, has_appeared, findings);
+            check_order_of_steps(transactions, reader, version, has_appeared, results);
             if transactions.versions[version as usize].writer != NONE {
                 is_after_appends = true;
             } else if is_after_appends {
-                add_element(transactions, Phenomenon::GarbageRead, reader, version, findings);
+                add_element(transactions, Phenomenon::GarbageRead, reader, version, results);
             } else {
                 longest.initial = position + 1;
             }
@@ -227,7 +227,7 @@ fn is_aborted(transactions: &Transactions<'_>, version: u32) -> bool {
 fn check_reads<'h>(
     longest: &[Longest<'h>],
     transactions: &mut Transactions<'h>,
-    findings: &mut Findings,
+    results: &mut Results,
 ) -> Vec<u32> {
     let mut contradicting: Vec<(u32, u32, &'h [Value])> = Vec::new();
     for transaction in transactions.with_effect() {
@@ -240,7 +240,7 @@ fn check_reads<'h>(
             let (list, initial) =
                 (elements(step.value).unwrap_or_default(), &longest.read.list[..longest.initial]);
             if !list.starts_with(initial) {
-                findings.add(transactions, Phenomenon::GarbageRead, || {
+                results.add(transactions, Phenomenon::GarbageRead, || {
                     let (key, list) = (transactions.keys[step.key as usize], format_list(list));
                     let (other, initial) = (longest.read.reader, format_list(initial));
                     let longest = format_list(longest.read.list);
@@ -252,7 +252,7 @@ fn check_reads<'h>(
                 contradicting.push((transaction, step.key, list));
             } else if let Some((_, version)) = longest.aborted.filter(|(position, _)| *position < list.len())
             {
-                add_aborted_read(transactions, transaction, version, findings);
+                add_aborted_read(transactions, transaction, version, results);
             }
         }
     }
@@ -260,7 +260,7 @@ fn check_reads<'h>(
     for (reader, key, list) in contradicting {
         let Longest { read: LongestRead { reader: other, list: longest, .. }, initial, .. } =
             longest[key as usize];
-        findings.add(transactions, Phenomenon::IncompatibleOrder, || {
+        results.add(transactions, Phenomenon::IncompatibleOrder, || {
             let (key, list, longest) =
                 (transactions.keys[key as usize], format_list(list), format_list(longest));
             (vec![reader, other], format!("T1 read {list} from key {key}, but T2 read {longest}"))
@@ -271,13 +271,13 @@ fn check_reads<'h>(
             unclear.push(version);
             shown.insert(version);
             let has_appeared = |previous: u32| shown.contains(&previous);
-            check_order_of_steps(transactions, reader, version, has_appeared, findings);
+            check_order_of_steps(transactions, reader, version, has_appeared, results);
             if is_aborted(transactions, version) {
-                add_aborted_read(transactions, reader, version, findings);
+                add_aborted_read(transactions, reader, version, results);
             } else if transactions.versions[version as usize].writer == NONE
                 && !longest[..initial].contains(element)
             {
-                add_element(transactions, Phenomenon::GarbageRead, reader, version, findings);
+                add_element(transactions, Phenomenon::GarbageRead, reader, version, results);
             }
         }
     }
@@ -291,7 +291,7 @@ fn check_order_of_steps(
     reader: u32,
     version: u32,
     has_appeared: impl Fn(u32) -> bool,
-    findings: &mut Findings,
+    results: &mut Results,
 ) {
     let Version { key, value, writer, previous, .. } = transactions.versions[version as usize];
     // A failed transaction may leave any subset of its appends.
@@ -303,7 +303,7 @@ fn check_order_of_steps(
     } else {
         (Phenomenon::G1a, ", so T1 failed")
     };
-    findings.add(transactions, anomaly, || {
+    results.add(transactions, anomaly, || {
         let (key, first) = (transactions.keys[key as usize], transactions.versions[previous as usize].value);
         let (involved, subject) =
             if reader == writer { (vec![writer], "") } else { (vec![writer, reader], "T2 ") };
@@ -322,9 +322,9 @@ fn add_element(
     anomaly: Phenomenon,
     reader: u32,
     version: u32,
-    findings: &mut Findings,
+    results: &mut Results,
 ) {
-    findings.add(transactions, anomaly, || {
+    results.add(transactions, anomaly, || {
         let version = &transactions.versions[version as usize];
         let (key, element) = (transactions.keys[version.key as usize], version.value);
         let end =
@@ -333,8 +333,8 @@ fn add_element(
     });
 }
 
-fn add_aborted_read(transactions: &Transactions<'_>, reader: u32, version: u32, findings: &mut Findings) {
-    findings.add(transactions, Phenomenon::G1a, || {
+fn add_aborted_read(transactions: &Transactions<'_>, reader: u32, version: u32, results: &mut Results) {
+    results.add(transactions, Phenomenon::G1a, || {
         let version = &transactions.versions[version as usize];
         let (key, element) = (transactions.keys[version.key as usize], version.value);
         let what = format!("T2 read a list from key {key} with {element}, which T1 appended, but T1 failed");
@@ -343,7 +343,7 @@ fn add_aborted_read(transactions: &Transactions<'_>, reader: u32, version: u32, 
 }
 
 /// Reports each committed append that follows an append of a failed transaction. Appends of indeterminate transactions are ignored.
-fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, findings: &mut Findings) {
+fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, results: &mut Results) {
     let mut failed: Option<u32> = None;
     for &version in versions {
         let version = &transactions.versions[version as usize];
@@ -351,7 +351,7 @@ fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, finding
             Some(Outcome::Aborted) => failed = Some(version.writer),
             Some(Outcome::Committed) => {
                 let Some(failed) = failed.take() else { continue };
-                findings.add(transactions, Phenomenon::DirtyUpdate, || {
+                results.add(transactions, Phenomenon::DirtyUpdate, || {
                     let (key, element) = (transactions.keys[version.key as usize], version.value);
                     let what = format!(
                         "T2 appended {element} to key {key} after T1 had appended to it, but T1 failed"

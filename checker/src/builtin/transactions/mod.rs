@@ -16,7 +16,7 @@
 //! - `history` flattens the transactions; `within` checks each one by itself.
 //! - `list_append` and `rw_register` infer version orders and dependencies.
 //! - `graph` is the dependency graph; `cycles` finds its most severe cycles.
-//! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `findings` and `explain` build the
+//! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `results` and `explain` build the
 //!   verdict.
 //! - `counterexample` reduces an invalid history to a small one.
 //!
@@ -34,13 +34,13 @@ mod cycles;
 pub(crate) mod data_models;
 mod decider;
 mod explain;
-mod findings;
 mod graph;
 mod history;
 mod joined;
 mod list_append;
 mod polygraph;
 mod real_time;
+mod results;
 mod rw_register;
 mod seen;
 mod sequence;
@@ -55,10 +55,10 @@ pub use anomalies_first::AnomaliesFirst;
 use consistency::{Level, Levels};
 pub use counterexample::Counterexample;
 use explain::VersionOrder;
-use findings::Findings;
 use graph::{Dependency, Edges, Graph};
 use history::{Action, Transactions};
 use list_append::Lists;
+use results::Results;
 pub use rw_register::Assumption;
 use rw_register::Registers;
 
@@ -185,22 +185,22 @@ impl Isolation {
         }
     }
 
-    /// Records all anomalies in `findings`. Returns the version order if the values are lists.
+    /// Records all anomalies in `results`. Returns the version order if the values are lists.
     fn find_anomalies(
         &self,
         transactions: &mut Transactions<'_>,
-        findings: &mut Findings,
+        results: &mut Results,
         meter: &Meter<'_>,
     ) -> Result<Option<Lists>, Exhausted> {
         meter.check_memory(transactions.bytes())?;
         let is_initial_known = matches!(self.initial, Initial::Value(_) | Initial::ByKey(_));
         let has_lists = self.data == DataModel::ListAppend;
-        let lists = has_lists.then(|| Lists::infer(transactions, is_initial_known, findings));
-        let accesses = within::accesses(transactions, is_initial_known, findings);
-        within::find_lost_updates(transactions, &accesses, findings);
-        if !is_initial_known && findings.held_before.is_none() {
+        let lists = has_lists.then(|| Lists::infer(transactions, is_initial_known, results));
+        let accesses = within::accesses(transactions, is_initial_known, results);
+        within::find_lost_updates(transactions, &accesses, results);
+        if !is_initial_known && results.held_before.is_none() {
             let unwritten = transactions.versions.iter().find(|version| version.writer == history::NONE);
-            findings.held_before = unwritten.map(|version| {
+            results.held_before = unwritten.map(|version| {
                 format!(
                     "key {} held {}",
                     transactions.keys[version.key as usize],
@@ -213,15 +213,15 @@ impl Isolation {
             // Free memory for the graph.
             drop(accesses);
             transactions.free_lookup_tables();
-            lists.add_dependencies(transactions, &mut edges, findings);
-            self.find_cycles(transactions, lists, edges, findings, meter)?;
+            lists.add_dependencies(transactions, &mut edges, results);
+            self.find_cycles(transactions, lists, edges, results, meter)?;
         } else {
             if !is_initial_known {
-                within::find_initial_values(transactions, findings);
+                within::find_initial_values(transactions, results);
             }
-            let registers = Registers::infer(transactions, &accesses, self.assumption, findings);
+            let registers = Registers::infer(transactions, &accesses, self.assumption, results);
             registers.add_dependencies(transactions, &accesses, &mut edges);
-            self.find_cycles(transactions, &registers, edges, findings, meter)?;
+            self.find_cycles(transactions, &registers, edges, results, meter)?;
         }
         Ok(lists)
     }
@@ -231,12 +231,12 @@ impl Isolation {
         transactions: &Transactions<'_>,
         order: &dyn VersionOrder,
         mut edges: Edges,
-        findings: &mut Findings,
+        results: &mut Results,
         meter: &Meter<'_>,
     ) -> Result<(), Exhausted> {
         meter.check_time()?;
         // Test this before adding process and real-time edges, which relate all transactions.
-        findings.has_dependencies |= edges.relate_transactions(self.data == DataModel::ListAppend);
+        results.has_dependencies |= edges.relate_transactions(self.data == DataModel::ListAppend);
         let orders = self.orders();
         // These edges are added after the data dependencies, so that the search for cycles tries data dependencies first: they make
         // better explanations.
@@ -249,23 +249,23 @@ impl Isolation {
         let mut account = Account::open(meter);
         account.set(transactions.bytes() + edges.bytes())?;
         let graph = edges.into_graph();
-        let found = cycles::find(&graph, &orders, findings.violated(), meter);
+        let found = cycles::find(&graph, &orders, results.violated(), meter);
         for cycle in &found.cycles {
-            findings.add_evidence(cycle.anomaly, || explain::cycle(transactions, order, cycle));
+            results.add_evidence(cycle.anomaly, || explain::cycle(transactions, order, cycle));
         }
         if let Some((anomaly, exhausted)) = found.given_up {
             let anomaly = Anomaly::from(anomaly);
-            findings.give_up(found.undecided, format!("{exhausted} while looking for {anomaly}: {ADVICE}"));
+            results.give_up(found.undecided, format!("{exhausted} while looking for {anomaly}: {ADVICE}"));
         }
         // Update serializability forbids all cycles of the other shapes, and some of these.
         let may_be_allowed = |cycle: &cycles::Cycle| {
             matches!(cycle.anomaly, Phenomenon::Cycle(Shape::GNonadjacent | Shape::G2, Order::Data))
         };
         if self.level.included().contains(Level::expect_named("update-serializable"))
-            && findings.among_updates.is_none()
+            && results.among_updates.is_none()
             && found.cycles.iter().any(may_be_allowed)
         {
-            find_among_updates(transactions, order, &graph, findings, meter);
+            find_among_updates(transactions, order, &graph, results, meter);
         }
         Ok(())
     }
@@ -276,15 +276,15 @@ fn find_among_updates(
     transactions: &Transactions<'_>,
     order: &dyn VersionOrder,
     graph: &Graph,
-    findings: &mut Findings,
+    results: &mut Results,
     meter: &Meter<'_>,
 ) {
     let only_reads =
         |transaction| transactions.steps(transaction).iter().all(|step| step.action == Action::Read);
     let is_read_only = Vec::from_iter((0..graph.transactions).map(only_reads));
     match cycles::among_updates(graph, &is_read_only, meter) {
-        Ok(cycle) => findings.among_updates = cycle.map(|cycle| explain::cycle(transactions, order, &cycle)),
-        Err(exhausted) => findings.give_up(
+        Ok(cycle) => results.among_updates = cycle.map(|cycle| explain::cycle(transactions, order, &cycle)),
+        Err(exhausted) => results.give_up(
             Levels::of([Level::expect_named("update-serializable")]),
             format!("{exhausted} while looking for a cycle among the updates: {ADVICE}"),
         ),
@@ -308,39 +308,34 @@ impl Isolation {
     /// can hold in each of them but not in all together (Herlihy and Wing 1990, section 3.3).
     fn decide(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let meter = Meter::new(context.budget);
-        let mut findings = Findings::default();
+        let mut results = Results::default();
         let databases = history.by_key();
         let are_connected =
             databases.len() > 1 && self.level.orders_sessions() && !self.level.orders_by_real_time();
         for (key, operations) in databases {
             let transactions = Transactions::read(self.data, operations, &self.initial_of(key)?)?;
-            self.decide_database(transactions, &mut findings, &meter);
+            self.decide_database(transactions, &mut results, &meter);
         }
-        let apart = findings.verdict(self.level);
+        let apart = results.verdict(self.level);
         if !are_connected || apart.validity == Validity::Invalid {
             return Ok(apart);
         }
         let (joined, initial) = joined::as_one_database(history, &self.initial);
-        let mut findings = Findings::default();
+        let mut results = Results::default();
         self.decide_database(
             Transactions::read(self.data, joined.operations(), &initial)?,
-            &mut findings,
+            &mut results,
             &meter,
         );
-        Ok(findings.verdict(self.level))
+        Ok(results.verdict(self.level))
     }
 
-    fn decide_database(
-        &self,
-        mut transactions: Transactions<'_>,
-        findings: &mut Findings,
-        meter: &Meter<'_>,
-    ) {
-        let found = self.find_anomalies(&mut transactions, findings, meter);
+    fn decide_database(&self, mut transactions: Transactions<'_>, results: &mut Results, meter: &Meter<'_>) {
+        let found = self.find_anomalies(&mut transactions, results, meter);
         let decided =
-            found.and_then(|lists| decider::decide(self, &mut transactions, lists.as_ref(), findings, meter));
+            found.and_then(|lists| decider::decide(self, &mut transactions, lists.as_ref(), results, meter));
         if let Err(exhausted) = decided {
-            findings.give_up(Levels::of(Level::all()), format!("{exhausted}: {ADVICE}"));
+            results.give_up(Levels::of(Level::all()), format!("{exhausted}: {ADVICE}"));
         }
     }
 }

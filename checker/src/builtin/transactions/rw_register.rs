@@ -13,9 +13,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::anomalies::Phenomenon;
 use super::consistency::Level;
 use super::explain::{VersionOrder, brief};
-use super::findings::Findings;
 use super::graph::{Dependency, Edges};
 use super::history::{Action, INITIAL, NONE, Transactions, Version};
+use super::results::Results;
 use super::seen::Constraint;
 use super::within::Access;
 use crate::support::sort::sort_by_numbers;
@@ -78,12 +78,12 @@ impl Access {
 }
 
 impl Registers {
-    /// Infers the version order, and records cyclic ones in `findings`.
+    /// Infers the version order, and records cyclic ones in `results`.
     pub fn infer(
         transactions: &Transactions<'_>,
         accesses: &[Access],
         assumption: Assumption,
-        findings: &mut Findings,
+        results: &mut Results,
     ) -> Registers {
         let mut pairs = order_of_database(transactions, accesses);
         if assumption >= Assumption::WritesFollowReads {
@@ -106,13 +106,13 @@ impl Registers {
         pairs.retain(|&(earlier, later, _)| {
             earlier != later && earlier != INITIAL && !is_unrecorded(earlier, later)
         });
-        remove_cycles(transactions, &mut pairs, findings);
+        remove_cycles(transactions, &mut pairs, results);
         let mut pairs: Vec<(u32, u32)> =
             pairs.into_iter().map(|(earlier, later, _)| (earlier, later)).collect();
         pairs.extend(across_unknown_outcomes(transactions, &pairs));
         pairs.sort_unstable();
         pairs.dedup();
-        findings.unordered += unordered(transactions, accesses, &pairs);
+        results.unordered += unordered(transactions, accesses, &pairs);
         Registers { pairs }
     }
 
@@ -233,7 +233,7 @@ fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]
 
 /// Reports each key whose version order is cyclic. Then drops the pairs of that key that come from the strongest assumption used on
 /// it, and repeats until the order is acyclic.
-fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, findings: &mut Findings) {
+fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, results: &mut Results) {
     let key_of = |version: u32| transactions.versions[version as usize].key;
     let mut is_reported = vec![false; transactions.keys.len()];
     loop {
@@ -264,7 +264,7 @@ fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, finding
             if !std::mem::replace(&mut is_reported[key], true) {
                 let assumption = strongest[key].unwrap_or_default();
                 let case = || describe_cycle(transactions, &versions, assumption);
-                findings.add(transactions, Phenomenon::CyclicVersions, case);
+                results.add(transactions, Phenomenon::CyclicVersions, case);
             }
         }
         pairs.retain(|(earlier, _, assumption)| {

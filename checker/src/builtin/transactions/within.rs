@@ -9,8 +9,8 @@ use labrys_history::Value;
 use super::DataModel;
 use super::anomalies::Phenomenon;
 use super::explain::brief;
-use super::findings::Findings;
 use super::history::{Action, INITIAL, MicroOp, NONE, Outcome, Transactions, elements};
+use super::results::Results;
 
 /// A transaction's externally visible access to a key.
 #[derive(Clone, Copy, Debug)]
@@ -35,12 +35,12 @@ struct Progress {
     access: u32,
 }
 
-/// Returns all accesses in transaction order, and records their anomalies in `findings`. Unless `is_initial_known`, a value that no
+/// Returns all accesses in transaction order, and records their anomalies in `results`. Unless `is_initial_known`, a value that no
 /// transaction wrote is assumed to be an initial value.
 pub(super) fn accesses(
     transactions: &Transactions<'_>,
     is_initial_known: bool,
-    findings: &mut Findings,
+    results: &mut Results,
 ) -> Vec<Access> {
     let mut accesses: Vec<Access> = Vec::new();
     let untouched = Progress { transaction: NONE, last: NONE, access: NONE };
@@ -70,14 +70,14 @@ pub(super) fn accesses(
                         access.read = step.version;
                     }
                     access.read_last = step.version;
-                    check_read(transactions, transaction, position, &before, is_initial_known, findings);
+                    check_read(transactions, transaction, position, &before, is_initial_known, results);
                 }
                 Action::Write => {
                     if !transactions.versions[step.version as usize].is_intermediate {
                         access.wrote = step.version;
                     }
                     if was_read(transactions.data, steps, position, &before) {
-                        findings.add(transactions, Phenomenon::FutureRead, || {
+                        results.add(transactions, Phenomenon::FutureRead, || {
                             let (key, value) = (transactions.keys[step.key as usize], brief(step.value));
                             let what = format!("T1 read {value} from key {key}, which it wrote later");
                             (vec![transaction], what)
@@ -118,13 +118,13 @@ fn check_read(
     position: u32,
     before: &[u32],
     is_initial_known: bool,
-    findings: &mut Findings,
+    results: &mut Results,
 ) {
     let steps = transactions.steps(transaction);
     let step = &steps[position as usize];
     let key = transactions.keys[step.key as usize];
     if !agrees(transactions.data, steps, position, before) {
-        findings.add(transactions, Phenomenon::Internal, || {
+        results.add(transactions, Phenomenon::Internal, || {
             let what = format!(
                 "T1 read {} from key {key}, which contradicts its own earlier read or write",
                 brief(step.value)
@@ -136,7 +136,7 @@ fn check_read(
     let writer = version.writer;
     let found = |end: &str| format!("read {} from key {key}, which {end}", brief(version.value));
     if version.is_intermediate && writer != transaction {
-        findings.add(transactions, Phenomenon::G1b, || {
+        results.add(transactions, Phenomenon::G1b, || {
             (vec![writer, transaction], format!("T2 {}", found("T1 overwrote before it committed")))
         });
     }
@@ -145,11 +145,11 @@ fn check_read(
         return;
     }
     if transactions.outcomes.get(writer as usize) == Some(&Outcome::Aborted) {
-        findings.add(transactions, Phenomenon::G1a, || {
+        results.add(transactions, Phenomenon::G1a, || {
             (vec![writer, transaction], format!("T2 {}", found("T1 wrote, but T1 failed")))
         });
     } else if writer == NONE && is_initial_known {
-        findings.add(transactions, Phenomenon::GarbageRead, || {
+        results.add(transactions, Phenomenon::GarbageRead, || {
             (vec![transaction], format!("T1 {}", found("no transaction wrote")))
         });
     }
@@ -178,7 +178,7 @@ fn agrees(data: DataModel, steps: &[MicroOp<'_>], position: u32, before: &[u32])
 
 /// Reports each register from which two different values were read that no transaction wrote, because only one of them can be its
 /// initial value. Nil counts as a value. O(n).
-pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mut Findings) {
+pub(super) fn find_initial_values(transactions: &Transactions<'_>, results: &mut Results) {
     // The first such value of each key, and its reader.
     let mut initial_reads: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];
     for transaction in transactions.with_effect() {
@@ -191,7 +191,7 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mu
             if value == step.value {
                 continue;
             }
-            findings.add(transactions, Phenomenon::GarbageRead, || {
+            results.add(transactions, Phenomenon::GarbageRead, || {
                 let (key, other) = (transactions.keys[step.key as usize], brief(step.value));
                 let what = format!(
                     "T1 read {} from key {key}, and T2 read {other}, but no transaction wrote either",
@@ -204,17 +204,13 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mu
 }
 
 /// Finds committed transactions that read the same version of a key and then overwrote it. O(n log n).
-pub(super) fn find_lost_updates(
-    transactions: &Transactions<'_>,
-    accesses: &[Access],
-    findings: &mut Findings,
-) {
+pub(super) fn find_lost_updates(transactions: &Transactions<'_>, accesses: &[Access], results: &mut Results) {
     let updates = accesses.iter().filter(|access| access.read != NONE && access.wrote != NONE);
     let mut updates: Vec<(u32, u32, u32)> =
         updates.map(|access| (access.key, access.read, access.transaction)).collect();
     updates.sort_unstable();
     for same in updates.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)).filter(|same| same.len() > 1) {
-        findings.add(transactions, Phenomenon::LostUpdate, || {
+        results.add(transactions, Phenomenon::LostUpdate, || {
             let (key, version, _) = same[0];
             let value = match version {
                 INITIAL => "the initial value".to_owned(),

@@ -15,7 +15,7 @@ mod keys;
 mod operations;
 mod outages;
 mod run;
-mod scramble;
+pub(crate) mod scramble;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -22,7 +22,7 @@ use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::observer::{self, Observation, applied_faults};
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity};
 
-/// Minimum length of an outage that counts towards [`Available::most_percent`]. Shorter gaps are normal.
+/// Minimum length of an outage that counts towards [`Available::max_percent`]. Shorter gaps are normal.
 pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
 
 /// Conditional operations. An available system can reject them because the condition does not hold, so those that end in `fail` are
@@ -35,11 +35,11 @@ pub struct Available {
     /// Maximum length of an outage.
     pub longest: Option<Duration>,
     /// Maximum share of the run spent in outages of at least [`COUNTED_OUTAGE`].
-    pub most_percent: Option<f64>,
+    pub max_percent: Option<f64>,
     /// Maximum time from the end of the last active fault to the next success.
     pub recovery: Option<Duration>,
     /// Minimum share of operations that succeed.
-    pub least_success_percent: Option<f64>,
+    pub min_success_percent: Option<f64>,
 }
 
 /// An interval of history time.
@@ -104,7 +104,7 @@ impl Available {
     /// Returns whether any limit is set.
     #[must_use]
     pub fn is_limited(&self) -> bool {
-        self.longest.or(self.recovery).is_some() || self.most_percent.or(self.least_success_percent).is_some()
+        self.longest.or(self.recovery).is_some() || self.max_percent.or(self.min_success_percent).is_some()
     }
 
     /// Returns a message and a timestamp for each exceeded limit.
@@ -119,7 +119,7 @@ impl Available {
             );
             violations.push((message, longest.exceeds_ns(limit)));
         }
-        if let Some(limit) = self.most_percent.filter(|limit| outage_percent > limit) {
+        if let Some(limit) = self.max_percent.filter(|limit| outage_percent > limit) {
             let outages_of = if *outages == 1 { "outage of" } else { "outages of" };
             let message = format!(
                 "{outages} {outages_of} 500 ms or more took {outage_percent:.0} % of the time; the limit is {limit} % \
@@ -135,7 +135,7 @@ impl Available {
             );
             violations.push((message, recovery.exceeds_ns(limit)));
         }
-        if let Some(limit) = self.least_success_percent.filter(|limit| success_percent < limit) {
+        if let Some(limit) = self.min_success_percent.filter(|limit| success_percent < limit) {
             let message = format!(
                 "{success_percent:.1} % of the operations succeeded; the limit is {limit} % (--min-success-percent)"
             );
@@ -158,7 +158,7 @@ impl Checker for Available {
         if let Some((lost_ns, what)) = observer::first_host_lost(history, false).or_else(cut_short) {
             excuse = violations.first().map(|(message, _)| format!("{message}. But {what}"));
             // A share of the whole run says nothing about the time before.
-            let durations = Available { most_percent: None, least_success_percent: None, ..*self };
+            let durations = Available { max_percent: None, min_success_percent: None, ..*self };
             violations = durations.violations(&Metrics::until(history, lost_ns));
         }
         let tenths = |number: f64| (number * 10.0).round() / 10.0;
@@ -385,7 +385,7 @@ mod tests {
         let history = history(&operations, None);
         let within = |longest_ms: u64, percent| Available {
             longest: Some(Duration::from_millis(longest_ms)),
-            most_percent: Some(percent),
+            max_percent: Some(percent),
             ..Available::default()
         };
         let verdict = checked(within(2_080, 50.0), &history);
@@ -409,9 +409,9 @@ mod tests {
     fn a_history_without_operations_has_no_outage() {
         let limits = Available {
             longest: Some(Duration::from_millis(1)),
-            most_percent: Some(0.0),
+            max_percent: Some(0.0),
             recovery: Some(Duration::from_millis(1)),
-            least_success_percent: Some(100.0),
+            min_success_percent: Some(100.0),
         };
         assert_eq!(checked(limits, &history(&[], None)).validity, Valid);
     }
@@ -462,7 +462,7 @@ mod tests {
             events.push(Event::new(0, 80_000_000, Process::Client(9), kind, "cas", Value::Nil));
         }
         let history = in_order(events);
-        let at_least = |percent| Available { least_success_percent: Some(percent), ..Available::default() };
+        let at_least = |percent| Available { min_success_percent: Some(percent), ..Available::default() };
         assert_eq!(checked(at_least(75.0), &history).validity, Valid);
         let verdict = checked(at_least(76.0), &history);
         assert_eq!(verdict.validity, Invalid);

@@ -6,17 +6,17 @@ use super::{Observed, crash, verdict};
 use crate::support::slug::slug;
 use crate::types::account::ExcusedError;
 use crate::types::checker::CheckError;
-use crate::types::failure::FailureId;
 use crate::types::observer::{
     CommandFailure, CommandPhase, CommandProblem, Observation, applied_faults, first_host_lost, observations,
     well_formed,
 };
 use crate::types::verdict::{Anomaly, CheckVerdict, Evidence, Validity, Verdict};
+use crate::types::violation::ViolationId;
 
 /// Every command passes. One that was cut off makes the verdict *unknown*.
 pub const COMMANDS_PASS: Observed = Observed { name: "commands-pass", check: commands_pass };
 
-/// Says that a command was undecided although another has failed. Otherwise a waiver for that failure would excuse both.
+/// Says that a command was undecided although another has failed. Otherwise a waiver for that violation would excuse both.
 pub const COMMANDS_DECIDED: Observed = Observed { name: "commands-decided", check: commands_decided };
 
 pub(crate) fn has_commands(history: &History) -> bool {
@@ -29,7 +29,7 @@ pub(crate) fn command_checkers(history: &History) -> Vec<Observed> {
         return Vec::new();
     }
     match Outcomes::of(history) {
-        Ok(outcomes) if outcomes.undecided.is_some() && !outcomes.failures.is_empty() => {
+        Ok(outcomes) if outcomes.undecided.is_some() && !outcomes.violations.is_empty() => {
             vec![COMMANDS_PASS, COMMANDS_DECIDED]
         }
         Ok(_) | Err(_) => vec![COMMANDS_PASS],
@@ -57,7 +57,7 @@ struct Outcomes {
     passed: u64,
     /// The first reason.
     undecided: Option<String>,
-    failures: Vec<Evidence>,
+    violations: Vec<Evidence>,
     excused: Vec<ExcusedError>,
 }
 
@@ -96,7 +96,7 @@ impl Outcomes {
                         if phase == CommandPhase::Main && follows_fault && failure.may_be_transient() {
                             what += ". If the tests do not retry, let --finally judge instead";
                         }
-                        outcomes.failures.push(Evidence::named(
+                        outcomes.violations.push(Evidence::named(
                             anomaly,
                             Some(identity),
                             what,
@@ -129,8 +129,8 @@ fn excuse(command: &str, failure: CommandFailure) -> ExcusedError {
 }
 
 fn commands_pass(history: &History, checker: &str) -> Result<CheckVerdict, CheckError> {
-    let Outcomes { passed, undecided, failures, excused } = Outcomes::of(history)?;
-    let mut verdict = verdict(checker, vec![("passed", passed.into())], failures);
+    let Outcomes { passed, undecided, violations, excused } = Outcomes::of(history)?;
+    let mut verdict = verdict(checker, vec![("passed", passed.into())], violations);
     match undecided {
         _ if verdict.validity == Validity::Invalid => {}
         Some(reason) => (verdict.validity, verdict.reason) = (Validity::Unknown, reason),
@@ -149,7 +149,7 @@ fn commands_decided(history: &History, checker: &str) -> Result<CheckVerdict, Ch
 /// Returns the anomaly and the name of a failure.
 fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (Anomaly, String) {
     match failure {
-        // The words help a shrinker to stay with one failure. No waiver rests on them.
+        // The words help a shrinker to stay with one violation. No waiver rests on them.
         CommandFailure::Exit { log, .. } => (
             if follows_fault { Anomaly::FailedCommand } else { Anomaly::FailsWithoutFaults },
             format!("{}-{}", slug(command), slug(&last_words(log))),
@@ -165,7 +165,7 @@ fn identify(command: &str, failure: &CommandFailure, follows_fault: bool) -> (An
         ),
         CommandFailure::History { violates, .. } => (
             violates.anomaly.unwrap_or(Anomaly::BrokenInvariant),
-            FailureId { anomaly: None, ..violates.clone() }.to_string(),
+            ViolationId { anomaly: None, ..violates.clone() }.to_string(),
         ),
     }
 }

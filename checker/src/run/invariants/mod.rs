@@ -19,13 +19,13 @@ pub use crash::report_position;
 pub use nodes::{
     NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY, REPLICAS_AGREE, environment_exit,
 };
-pub use run::{RUN_COMPLETED, RecordedFinding};
+pub use run::{RUN_COMPLETED, RecordedCheck};
 
 use std::collections::BTreeMap;
 
 use crate::types::verdict::{CheckVerdict, Evidence, Validity};
 
-/// Maximum number of pieces of evidence per failure. The verdict's `reason` still counts all violations.
+/// Maximum number of pieces of evidence per kind of violation. The verdict's `reason` still counts all violations.
 const EVIDENCE_LIMIT: usize = 20;
 
 /// Builds a verdict from statistics and from violations in history order.
@@ -46,8 +46,8 @@ pub(crate) fn verdict(
     let validity = if violations.is_empty() { Validity::Valid } else { Validity::Invalid };
     let mut counts = BTreeMap::new();
     violations.retain(|evidence| {
-        let failure = (evidence.anomaly(), evidence.name().map(str::to_owned));
-        *counts.entry(failure).and_modify(|count| *count += 1).or_insert(1) <= EVIDENCE_LIMIT
+        let kind = (evidence.anomaly(), evidence.name().map(str::to_owned));
+        *counts.entry(kind).and_modify(|count| *count += 1).or_insert(1) <= EVIDENCE_LIMIT
     });
     CheckVerdict { evidence: violations, ..CheckVerdict::new(checker, validity, reason, statistics) }
 }

@@ -1,4 +1,4 @@
-//! Checkers of the run itself: whether it completed, and the findings that the harness or the simulator recorded.
+//! Checkers of the run itself: whether it completed, and the results of checks that the harness or the simulator recorded.
 //!
 //! Some facts are known only while a run is in progress: a simulator oracle saw two leaders, or a fault could not be undone. They
 //! are recorded as observer events ([`crate::observer`]), so that the verdict is a function of the history alone.
@@ -37,21 +37,21 @@ fn run_completed(history: &History, name: &str) -> Result<CheckVerdict, CheckErr
     Ok(CheckVerdict::new(name, validity, reason, Vec::new()))
 }
 
-/// Reports one `finding` event as a check of its own, under the name that the event gives.
+/// Reports one `check-result` event as a check of its own, under the name that the event gives.
 #[derive(Clone, Debug)]
-pub struct RecordedFinding(CheckVerdict);
+pub struct RecordedCheck(CheckVerdict);
 
-impl RecordedFinding {
-    /// Returns a checker for each `finding` event of `history`, in history order.
-    pub fn all_in(history: &History) -> impl Iterator<Item = RecordedFinding> {
+impl RecordedCheck {
+    /// Returns a checker for each `check-result` event of `history`, in history order.
+    pub fn all_in(history: &History) -> impl Iterator<Item = RecordedCheck> {
         observations(history).filter_map(|(_, seen)| {
-            let Observation::Finding { check, validity, reason } = seen else { return None };
-            Some(RecordedFinding(CheckVerdict::new(&check, validity, reason, Vec::new())))
+            let Observation::CheckResult { check, validity, reason } = seen else { return None };
+            Some(RecordedCheck(CheckVerdict::new(&check, validity, reason, Vec::new())))
         })
     }
 }
 
-impl Checker for RecordedFinding {
+impl Checker for RecordedCheck {
     fn name(&self) -> &str {
         &self.0.checker
     }

@@ -10,7 +10,7 @@ use std::fs;
 
 use anyhow::Result;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
-use labrys_harness::config::{RecordedFailure, Sweep, TestConfig, TestOptions};
+use labrys_harness::config::{RecordedViolation, Sweep, TestConfig, TestOptions};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::EventKind;
 
@@ -36,17 +36,18 @@ pub(crate) struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// Decides whether `failure` is fixed. Returns the result of an invalid variation if there is one, and
+    /// Decides whether `violation` is fixed. Returns the result of an invalid variation if there is one, and
     /// otherwise that of the replay, with the conclusion added.
-    pub fn verify(&self, failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
-        let mut result = self.decide(failure.clone(), result)?;
-        if result.is(Validity::Invalid) && !result.violates.iter().any(|other| failure.is_alike(&other.id)) {
+    pub fn verify(&self, violation: RecordedViolation, result: RunResult) -> Result<RunResult> {
+        let mut result = self.decide(violation.clone(), result)?;
+        if result.is(Validity::Invalid) && !result.violates.iter().any(|other| violation.is_alike(&other.id))
+        {
             result.add_undecided(FIXED, "a different violation ended the test of the fix");
         }
         Ok(result)
     }
 
-    fn decide(&self, failure: RecordedFailure, result: RunResult) -> Result<RunResult> {
+    fn decide(&self, violation: RecordedViolation, result: RunResult) -> Result<RunResult> {
         if !result.is(Validity::Unknown) {
             return Ok(result);
         }
@@ -89,7 +90,7 @@ impl Replay<'_> {
                 return self.conclude(&replay, &passed, &Conclusion::Fixed(covered));
             }
         }
-        self.vary(failure, &replay, &passed)
+        self.vary(violation, &replay, &passed)
     }
 
     /// Sweeps the system as it is now. A change often moves a bug to another message, where the old faults would not find it.
@@ -108,7 +109,7 @@ impl Replay<'_> {
     /// Runs variations of `replay`, whose verdict so far is `passed`.
     fn vary(
         &self,
-        mut failure: RecordedFailure,
+        mut violation: RecordedViolation,
         replay: &RunDirectory,
         passed: &Verdict,
     ) -> Result<RunResult> {
@@ -118,9 +119,9 @@ impl Replay<'_> {
             self.try_variation(&TestConfig { out: out.path().to_owned(), ..config.clone() }, experiment)
         };
         let listed = with_faults_of(self.config, replay)?;
-        let conclusion = Variations::new(&perform, self.listener, self.config, &listed, &mut failure)
+        let conclusion = Variations::new(&perform, self.listener, self.config, &listed, &mut violation)
             .conclude(|| self.before(replay));
-        let concluded = write_file(&replay.config(), failure.added_to(&self.config.to_toml()))
+        let concluded = write_file(&replay.config(), violation.added_to(&self.config.to_toml()))
             .and_then(|()| self.conclude(replay, passed, &conclusion));
         let Conclusion::Failed(what, variation) = conclusion else { return concluded };
         unless_invalid(Validity::Invalid, concluded.map(drop), self.listener)?;
@@ -172,7 +173,7 @@ impl Replay<'_> {
         let test = |options: TestOptions| TestOptions {
             workload: None,
             model: None,
-            failure: None,
+            violation: None,
             ..options.without_system()
         };
         if !run.history().exists()

@@ -52,7 +52,7 @@ fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync
     let perform = |request: &RunRequest, _: Listener<'_>| {
         fake_run(request, outcome(request, count.fetch_add(1, Ordering::Relaxed)))
     };
-    let failure = RecordedFailure {
+    let violation = RecordedViolation {
         checker: "linearizable".to_owned(),
         name: None,
         failed: runs_before,
@@ -71,7 +71,7 @@ fn verify(runs_before: u64, outcome: impl Fn(&RunRequest, u64) -> Outcome + Sync
     );
     let pending = RunResult { validity: Some(Validity::Unknown), ..passed };
     expect(&pending, Validity::Unknown, "");
-    (replay.verify(failure, pending).unwrap(), out)
+    (replay.verify(violation, pending).unwrap(), out)
 }
 
 fn expect(result: &RunResult, validity: Validity, words: &str) {

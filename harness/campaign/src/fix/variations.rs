@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use labrys_checker::verdict::{CheckVerdict, Validity};
-use labrys_harness::config::{RecordedFailure, TestConfig};
+use labrys_harness::config::{RecordedViolation, TestConfig};
 use labrys_harness::interrupt;
 
 use crate::result::FIXED;
@@ -37,7 +37,7 @@ const MIN_VARIATIONS: u64 = 30;
 const MAX_VARIATIONS: u64 = 450;
 /// The baseline is run until it has shown the violation this many times, or for [`MAX_RUNS_BEFORE`] runs.
 /// The more occurrences there are, the fewer variations are needed.
-const ENOUGH_FAILURES: u64 = 8;
+const ENOUGH_VIOLATIONS: u64 = 8;
 /// Maximum number of baseline runs. More would measure rarer violations, but lengthen the wait.
 const MAX_RUNS_BEFORE: u64 = 100;
 
@@ -104,7 +104,7 @@ pub struct Variations<'a> {
     listener: Listener<'a>,
     config: &'a TestConfig,
     listed: &'a TestConfig,
-    failure: &'a mut RecordedFailure,
+    violation: &'a mut RecordedViolation,
     runs: u64,
     /// Number of variations whose faults overlapped no operation. They prove nothing, so they are replaced.
     missed: u64,
@@ -119,9 +119,9 @@ impl<'a> Variations<'a> {
         listener: Listener<'a>,
         config: &'a TestConfig,
         listed: &'a TestConfig,
-        failure: &'a mut RecordedFailure,
+        violation: &'a mut RecordedViolation,
     ) -> Variations<'a> {
-        Variations { run, listener, config, listed, failure, runs: 0, missed: 0, worst: None }
+        Variations { run, listener, config, listed, violation, runs: 0, missed: 0, worst: None }
     }
 
     /// Runs the variations on all cores. If the violation's original rate is too uncertain, measures it on
@@ -147,11 +147,11 @@ impl<'a> Variations<'a> {
     }
 
     fn needed(&self) -> Option<u64> {
-        variations_needed(self.failure.failed, self.failure.runs)
+        variations_needed(self.violation.failed, self.violation.runs)
     }
 
     fn has_recurred(&self, result: &RunResult) -> bool {
-        result.violates.iter().any(|violation| self.failure.is_alike(&violation.id))
+        result.violates.iter().any(|violation| self.violation.is_alike(&violation.id))
     }
 
     /// Performs further variations, until there are `count` or one is invalid.
@@ -200,17 +200,17 @@ impl<'a> Variations<'a> {
             return;
         }
         self.log(format!(
-            "measuring the old system, until {ENOUGH_FAILURES} runs have failed or {MAX_RUNS_BEFORE} are done"
+            "measuring the old system, until {ENOUGH_VIOLATIONS} runs have failed or {MAX_RUNS_BEFORE} are done"
         ));
-        (self.failure.failed, self.failure.runs) = (0, 0);
+        (self.violation.failed, self.violation.runs) = (0, 0);
         let listed = lenient(before.listed.clone());
         let variation = |number| reseeded(&listed, "reproduction", number + 1);
         self.perform(0..MAX_RUNS_BEFORE, variation, &experiment, |this, _, result| {
-            this.failure.runs += 1;
-            this.failure.failed += u64::from(this.has_recurred(&result));
-            let RecordedFailure { failed, runs, .. } = *this.failure;
+            this.violation.runs += 1;
+            this.violation.failed += u64::from(this.has_recurred(&result));
+            let RecordedViolation { failed, runs, .. } = *this.violation;
             this.log(format!("  before the change: {failed} of {runs} failed"));
-            if failed < ENOUGH_FAILURES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if failed < ENOUGH_VIOLATIONS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })
     }
 
@@ -237,9 +237,9 @@ impl<'a> Variations<'a> {
     }
 
     fn conclusion(&self) -> Conclusion {
-        let numbers = |now: u64| match *self.failure {
-            RecordedFailure { runs: 0, .. } => format!("failed in {now} of {} runs now", self.runs),
-            RecordedFailure { failed, runs, .. } => {
+        let numbers = |now: u64| match *self.violation {
+            RecordedViolation { runs: 0, .. } => format!("failed in {now} of {} runs now", self.runs),
+            RecordedViolation { failed, runs, .. } => {
                 format!("failed in {failed} of {runs} runs before; in {now} of {} now", self.runs)
             }
         };
@@ -260,7 +260,7 @@ impl<'a> Variations<'a> {
                 return Conclusion::Fixed(numbers(0));
             }
             None if interrupt::received().is_some() => "the runs were interrupted".to_owned(),
-            None if self.failure.runs == 0 => {
+            None if self.violation.runs == 0 => {
                 "there is no baseline: the old system was not saved or could not be measured. \
                 Undo the change, run `labrys shrink`, and replay its shrunk.toml with the change"
                     .to_owned()
@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rarer_failure_needs_more_runs() {
+    fn a_rarer_violation_needs_more_runs() {
         assert_eq!([variations_needed(20, 20), variations_needed(14, 20)], [Some(30), Some(60)]);
         assert!(variations_needed(8, 80) > Some(150));
         for (failed, runs) in [(0, 0), (0, 100), (1, 1), (2, 100), (u64::MAX, 0)] {
@@ -297,12 +297,12 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_that_is_as_frequent_as_before_is_hardly_ever_called_fixed() {
+    fn a_violation_that_is_as_frequent_as_before_is_hardly_ever_called_fixed() {
         for percent in [1, 3, 10, 30] {
             let is_called_fixed = |trial: &u64| {
                 let fails = |run: u64| Seed(*trial).fork_index(run).0 % 100 < percent;
                 let (mut failed, mut runs) = (0, 0);
-                while failed < ENOUGH_FAILURES && runs < MAX_RUNS_BEFORE {
+                while failed < ENOUGH_VIOLATIONS && runs < MAX_RUNS_BEFORE {
                     failed += u64::from(fails(runs));
                     runs += 1;
                 }

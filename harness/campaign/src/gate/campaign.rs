@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Validity;
-use labrys_harness::config::{RecordedFailure, TestConfig, TestOptions};
+use labrys_checker::violation::Violation;
+use labrys_harness::config::{RecordedViolation, TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::output::{self, Content};
 use labrys_harness::run_directory::RunDirectory;
@@ -54,7 +54,7 @@ impl Campaign {
         let (options, directory) = (&gate.campaigns[name], out.join(name));
         output::create(&directory, Content::Runs).with_context(|| directory.display().to_string())?;
         write_file(&directory.join("campaign.toml"), options.to_toml())?;
-        let seeds = match (&options.failure, options.seed) {
+        let seeds = match (&options.violation, options.seed) {
             // A regression test is one replay, which makes as many further runs as it needs.
             (Some(_), Some(seed)) => Seeds::repeated(seed.0, 1),
             _ => seeds,
@@ -160,16 +160,16 @@ impl Campaign {
     pub fn reproduce(
         &self,
         run: &mut RunResult,
-        new: &[Failure],
+        new: &[Violation],
         runner: &Runner,
     ) -> anyhow::Result<BTreeMap<String, Reproduction>> {
         let options = self.options_of(run.seed);
         // A sweep has repeated its violations already.
-        let shown_by = |run: &RunResult, failure: &Failure| {
-            run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&failure.id)?).ok())
+        let shown_by = |run: &RunResult, violation: &Violation| {
+            run.sweep.as_ref().and(RunDirectory::open(run.directory_of(&violation.id)?).ok())
         };
         let repeated = if interrupt::received().is_some()
-            || new.iter().all(|failure| shown_by(run, failure).is_some())
+            || new.iter().all(|violation| shown_by(run, violation).is_some())
         {
             Vec::new()
         } else if run.is_on_real_nodes {
@@ -203,9 +203,9 @@ impl Campaign {
                 None => config.to_toml(),
             };
             if config.capabilities().replays {
-                let failure =
-                    self.options.failure.clone().unwrap_or_else(|| RecordedFailure::of(&violation.id));
-                campaign = failure.added_to(&campaign);
+                let recorded =
+                    self.options.violation.clone().unwrap_or_else(|| RecordedViolation::of(&violation.id));
+                campaign = recorded.added_to(&campaign);
             }
             write_file(&file, campaign)?;
             let is_same =
@@ -253,10 +253,10 @@ pub fn run_and_prune(
 
 /// Returns the name of the campaign file that reproduces a violation. The name is sanitized and truncated,
 /// because it may contain an arbitrary test name.
-fn file_name(failure: &Failure) -> String {
+fn file_name(violation: &Violation) -> String {
     /// Leaves room for a suffix within the 255 bytes of a file name.
     const MAX_CHARS: usize = 180;
-    let whole = failure.id.to_string();
+    let whole = violation.id.to_string();
     let plain = |it: char| if it.is_ascii_alphanumeric() || "._".contains(it) { it } else { '-' };
     let name: String = whole.chars().take(MAX_CHARS).map(plain).collect();
     if name == whole.replacen('/', "-", 2) {

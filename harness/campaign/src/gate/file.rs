@@ -52,8 +52,8 @@ pub struct RawGateFile {
     repetitions: Option<u64>,
     /// Every Nth run of a simulated campaign is on real nodes, starting with the second; 0 for none. Default: 5.
     real_every: Option<u64>,
-    /// The file of waivers, relative to this one. Default: `findings.toml`, if it exists.
-    findings: Option<PathBuf>,
+    /// The file of waivers, relative to this one. Default: `waivers.toml`, if it exists.
+    waivers: Option<PathBuf>,
     /// The campaigns, by name.
     campaigns: BTreeMap<String, Campaign>,
 }
@@ -96,13 +96,13 @@ impl GateFile {
             let options = options.with_context(|| format!("{file}: campaign `{name}`"))?;
             campaigns.insert(name, options);
         }
-        let waivers = raw.findings.as_deref().unwrap_or(Path::new("findings.toml"));
+        let waivers = raw.waivers.as_deref().unwrap_or(Path::new("waivers.toml"));
         Ok(GateFile {
             budget: raw.budget,
             test_count: raw.test_count,
             repetitions: raw.repetitions.unwrap_or(DEFAULT_REPETITIONS),
             real_every: raw.real_every.unwrap_or(DEFAULT_REAL_EVERY),
-            waivers: waivers::read(&directory.join(waivers), raw.findings.is_some())?,
+            waivers: waivers::read(&directory.join(waivers), raw.waivers.is_some())?,
             campaigns,
         })
     }
@@ -212,7 +212,7 @@ mod tests {
             ("budget = '1m'\n[campaigns]\na = 7", "options of `labrys test`, or the path of a file"),
             ("budget = '1m'\n[campaigns.a]\nnodes = 0", "campaign `a`: --nodes: 0 is not between"),
             ("budget = '1m'\n[campaigns]\na = 'absent.toml'", "absent.toml"),
-            ("budget = '1m'\nfindings = 'absent.toml'\n[campaigns.a]", "absent.toml"),
+            ("budget = '1m'\nwaivers = 'absent.toml'\n[campaigns.a]", "absent.toml"),
         ] {
             let problem = problem(text);
             assert!(problem.contains(expected), "{text}: {problem}");

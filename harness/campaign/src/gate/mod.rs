@@ -1,4 +1,4 @@
-//! A gate runs several campaigns and fails only on new violations. Known ones have *waivers*, which are listed in `findings.toml`.
+//! A gate runs several campaigns and fails only on new violations. Known ones have *waivers*, which are listed in `waivers.toml`.
 
 mod campaign;
 mod file;
@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
-use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Validity;
+use labrys_checker::violation::Violation;
 use labrys_harness::config::TestOptions;
 use labrys_harness::interrupt;
 
@@ -301,8 +301,8 @@ impl Gate {
     }
 
     /// Returns the violations of `run` that are neither known nor reproduced yet.
-    fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Failure> {
-        let is_new = |violation: &&Failure| {
+    fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Violation> {
+        let is_new = |violation: &&Violation| {
             let campaign = &self.campaigns[index].name;
             self.results.status(campaign, &violation.id) != Status::Known
                 && !self.results.reproductions.contains_key(&signature(campaign, &violation.id))
@@ -323,7 +323,7 @@ fn with_waivers(runner: &Runner, campaign: &str, known: Waivers) -> Runner {
         .keys()
         .filter_map(|key| Some(key.strip_prefix(&campaign)?.strip_prefix('/')?.to_owned()))
         .collect();
-    runner.sweep.goes_on_after = Arc::new(move |failure| covering(&known, &campaign, failure).is_some());
+    runner.sweep.goes_on_after = Arc::new(move |violation| covering(&known, &campaign, violation).is_some());
     runner
 }
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use labrys_checker::failure::FailureId;
+use labrys_checker::violation::ViolationId;
 use serde::{Deserialize, Serialize};
 
 use super::summary::{Report, Summary};
@@ -149,8 +149,8 @@ impl Results {
         Ok(())
     }
 
-    pub(super) fn status(&self, campaign: &str, failure: &FailureId) -> Status {
-        match covering(&self.waivers, campaign, failure) {
+    pub(super) fn status(&self, campaign: &str, violation: &ViolationId) -> Status {
+        match covering(&self.waivers, campaign, violation) {
             None => Status::New,
             Some((_, waiver)) if waiver.expires < self.day => Status::Expired,
             Some(_) => Status::Known,

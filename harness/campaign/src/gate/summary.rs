@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::bail;
-use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::Validity;
+use labrys_checker::violation::ViolationId;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
@@ -35,7 +35,7 @@ pub struct Report<'a> {
 pub struct Summary<'a> {
     pub(super) exit_code: u8,
     pub(super) campaigns: BTreeMap<&'a str, Counts>,
-    /// Keyed by signature.
+    /// The kinds of violation by signature, which is the name that a waiver uses: `CAMPAIGN/CHECKER/ANOMALY`.
     pub(super) violations: BTreeMap<String, ViolationKind<'a>>,
     /// Known violations that occurred in no run. Empty if shards or verdicts are missing, because the violations may have occurred there.
     pub(super) not_seen: Vec<&'a str>,
@@ -62,15 +62,16 @@ pub struct Counts {
     pub new_violations: u64,
     pub known_violations: u64,
     pub unknown: u64,
-    /// Without a verdict, because the harness or the environment failed.
-    pub environment: u64,
+    /// Runs without a verdict, because the harness or the environment failed.
+    #[serde(rename = "environment")]
+    pub without_verdict: u64,
 }
 
 /// Violations with the same signature.
 #[derive(Debug, Serialize)]
 pub struct ViolationKind<'a> {
     pub campaign: &'a str,
-    pub violates: &'a FailureId,
+    pub violates: &'a ViolationId,
     pub status: Status,
     pub runs: u64,
     pub first_seed: u64,
@@ -87,7 +88,7 @@ impl Counts {
     fn add(&mut self, validity: Option<Validity>, is_known: bool) {
         self.runs += 1;
         let counter = match validity {
-            None => &mut self.environment,
+            None => &mut self.without_verdict,
             Some(Validity::Valid) => &mut self.valid,
             Some(Validity::Unknown) => &mut self.unknown,
             Some(Validity::Invalid) if is_known => &mut self.known_violations,
@@ -100,9 +101,9 @@ impl Counts {
     /// unless the campaign also has a new violation. In that case it is only unknown, so that the error does
     /// not hide the violation.
     fn case(&self, first_error: Option<&str>, interrupted: bool) -> Case {
-        let validity = if self.environment > 0 && self.new_violations == 0 {
+        let validity = if self.without_verdict > 0 && self.new_violations == 0 {
             None
-        } else if self.environment + self.unknown > 0 || self.runs == 0 || interrupted {
+        } else if self.without_verdict + self.unknown > 0 || self.runs == 0 || interrupted {
             Some(Validity::Unknown)
         } else {
             Some(Validity::Valid)
@@ -110,7 +111,7 @@ impl Counts {
         let others = self.columns().into_iter().skip(1);
         let others = others.filter(|(title, number)| *title == "valid" || *number > 0);
         let others: String = others.map(|(title, number)| format!(", {title}: {number}")).collect();
-        let error = if self.environment > 0 { first_error.unwrap_or_default() } else { "" };
+        let error = if self.without_verdict > 0 { first_error.unwrap_or_default() } else { "" };
         Case::new("the campaign ran", "", validity, &format!("Runs: {}{others}", self.runs), error)
     }
 
@@ -121,7 +122,7 @@ impl Counts {
             ("new violations", self.new_violations),
             ("known violations", self.known_violations),
             ("unknown", self.unknown),
-            ("environment", self.environment),
+            ("environment", self.without_verdict),
         ]
     }
 }
@@ -243,10 +244,10 @@ impl<'a> Summary<'a> {
         }
         for signature in &self.not_seen {
             let prefix = format!("{signature}/");
-            let is_refused = |(name, kind): (&String, &ViolationKind<'_>)| {
+            let is_new_under_prefix = |(name, kind): (&String, &ViolationKind<'_>)| {
                 name.starts_with(&prefix) && kind.status == Status::New
             };
-            let _ = if self.violations.iter().any(is_refused) {
+            let _ = if self.violations.iter().any(is_new_under_prefix) {
                 writeln!(
                     text,
                     "too wide: {signature} waives nothing. A waiver needs the full name of one violation"
@@ -331,8 +332,8 @@ fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
     sums
 }
 
-fn count_runs(results: &Results, counts: fn(&crate::RunResult) -> bool) -> usize {
-    results.campaigns.values().flatten().filter(|run| counts(run)).count()
+fn count_runs(results: &Results, predicate: fn(&crate::RunResult) -> bool) -> usize {
+    results.campaigns.values().flatten().filter(|run| predicate(run)).count()
 }
 
 /// Returns the exit code. A new violation takes precedence over missing results, because the gate would fail
@@ -343,7 +344,7 @@ fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interru
         1
     } else if interrupted {
         2
-    } else if any(|counts| counts.environment > 0) || !missing_shards.is_empty() {
+    } else if any(|counts| counts.without_verdict > 0) || !missing_shards.is_empty() {
         INCOMPLETE
     } else if any(|counts| counts.unknown > 0 || counts.runs == 0) {
         2

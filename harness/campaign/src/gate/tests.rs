@@ -3,8 +3,8 @@
 use std::time::UNIX_EPOCH;
 
 use anyhow::anyhow;
-use labrys_checker::failure::FailureId;
 use labrys_checker::verdict::{Anomaly, Validity};
+use labrys_checker::violation::ViolationId;
 
 use super::results::Reproduction;
 use super::summary::{Counts, INCOMPLETE};
@@ -13,8 +13,8 @@ use super::*;
 
 /// Returns a run with this verdict and one violation for each of `checkers`.
 fn run_with(seed: u64, validity: Validity, checkers: &[&str]) -> RunResult {
-    let violation = |checker: &&str| Failure {
-        id: FailureId::of_checker(checker),
+    let violation = |checker: &&str| Violation {
+        id: ViolationId::of_checker(checker),
         message: format!("key {seed} is wrong after {seed} ms"),
     };
     let violates = checkers.iter().map(violation).collect();
@@ -101,13 +101,13 @@ fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
         ("commands-pass", Anomaly::FailsWithoutFaults, Some("make-error"), [1, 1]),
     ];
     for (checker, anomaly, name, codes) in table {
-        let id = FailureId {
+        let id = ViolationId {
             anomaly: Some(anomaly),
             name: name.map(str::to_owned),
-            ..FailureId::of_checker(checker)
+            ..ViolationId::of_checker(checker)
         };
         let run = RunResult {
-            violates: vec![Failure { id: id.clone(), message: String::new() }],
+            violates: vec![Violation { id: id.clone(), message: String::new() }],
             ..invalid(1, &[])
         };
         for (entry, code) in [id.to_string(), checker.to_owned()].iter().zip(codes) {
@@ -121,8 +121,9 @@ fn only_a_checker_of_consistency_is_waived_as_a_whole_and_an_exit_code_never() {
 }
 
 #[test]
-fn a_known_failure_does_not_excuse_an_unknown_check() {
-    let undecided = vec![Failure { id: FailureId::of_checker("recovery"), message: "n1 is down".to_owned() }];
+fn a_known_violation_does_not_excuse_an_unknown_check() {
+    let undecided =
+        vec![Violation { id: ViolationId::of_checker("recovery"), message: "n1 is down".to_owned() }];
     let runs = || vec![RunResult { undecided: undecided.clone(), ..invalid(1, &["linearizable"]) }];
     let results = whole(runs(), &[("a/linearizable", 10)]);
     let summary = Summary::of(&results, Vec::new());
@@ -135,7 +136,7 @@ fn a_known_failure_does_not_excuse_an_unknown_check() {
 }
 
 #[test]
-fn ci_output_has_one_suite_per_campaign_and_fails_only_new_failures() {
+fn ci_output_has_one_suite_per_campaign_and_fails_only_new_violations() {
     let results =
         whole(vec![valid(1), invalid(2, &["linearizable", "replicas-agree"])], &[("a/linearizable", 10)]);
     let suites = Summary::of(&results, Vec::new()).suites();
@@ -151,7 +152,7 @@ fn ci_output_has_one_suite_per_campaign_and_fails_only_new_failures() {
 }
 
 #[test]
-fn a_pipeline_does_not_show_a_known_failure_as_a_success() {
+fn a_pipeline_does_not_show_a_known_violation_as_a_success() {
     let results = whole(vec![invalid(1, &["linearizable"])], &[("a/linearizable", 10)]);
     let suites = Summary::of(&results, Vec::new()).suites();
     let known = "known until 1970-01-11 (12): a/linearizable, runs: 1, first seed: 1";
@@ -164,7 +165,7 @@ fn a_pipeline_does_not_show_a_known_failure_as_a_success() {
 }
 
 #[test]
-fn a_new_failure_names_the_report_of_its_first_run_and_a_known_one_does_not() {
+fn a_new_violation_names_the_report_of_its_first_run_and_a_known_one_does_not() {
     let in_directory = |seed: u64| RunResult {
         run_directory: Some(format!("worker:/runs/{seed}").into()),
         ..invalid(seed, &["linearizable"])

@@ -1,4 +1,4 @@
-//! `findings.toml`: the known violations of a gate.
+//! `waivers.toml`: the known violations of a gate.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use labrys_checker::Checker as _;
-use labrys_checker::failure::FailureId;
 use labrys_checker::invariants::{COMMANDS_DECIDED, COMMANDS_PASS};
+use labrys_checker::violation::ViolationId;
 use labrys_harness::config::ConfigError;
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
@@ -52,8 +52,8 @@ impl TryFrom<RawWaiver> for Waiver {
 }
 
 /// Returns the name under which a waivers file lists a violation, e.g. `CAMPAIGN/CHECKER/ANOMALY`.
-pub fn signature(campaign: &str, failure: &FailureId) -> String {
-    format!("{campaign}/{failure}")
+pub fn signature(campaign: &str, violation: &ViolationId) -> String {
+    format!("{campaign}/{violation}")
 }
 
 /// Returns the waiver that covers a campaign's violation, with its key. A waiver for the exact violation
@@ -61,21 +61,21 @@ pub fn signature(campaign: &str, failure: &FailureId) -> String {
 pub fn covering<'a>(
     waivers: &'a Waivers,
     campaign: &str,
-    failure: &FailureId,
+    violation: &ViolationId,
 ) -> Option<(&'a String, &'a Waiver)> {
-    if !can_be_known(failure) {
+    if !can_be_known(violation) {
         return None;
     }
-    let entry = |failure: &FailureId| waivers.get_key_value(&signature(campaign, failure));
-    entry(failure).or_else(|| entry(&FailureId::of_checker(failure.consistency_checker()?)))
+    let entry = |violation: &ViolationId| waivers.get_key_value(&signature(campaign, violation));
+    entry(violation).or_else(|| entry(&ViolationId::of_checker(violation.consistency_checker()?)))
 }
 
 /// Returns whether a violation, or an unknown check, is specific enough for a waiver. A bare exit code, for
 /// example, could stand for many different bugs.
-pub fn can_be_known(failure: &FailureId) -> bool {
-    let is_doubt_about_commands = failure.anomaly.is_none()
-        && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP].contains(&&*failure.checker);
-    !failure.is_bare_exit_code() && !is_doubt_about_commands
+pub fn can_be_known(violation: &ViolationId) -> bool {
+    let is_doubt_about_commands = violation.anomaly.is_none()
+        && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP].contains(&&*violation.checker);
+    !violation.is_bare_exit_code() && !is_doubt_about_commands
 }
 
 /// Reads a waivers file. A missing file counts as empty unless `is_required`.
@@ -150,7 +150,7 @@ mod tests {
 
     fn read_text(text: &str) -> Result<Waivers, String> {
         let directory = tempfile::tempdir().expect("a directory");
-        let file = directory.path().join("findings.toml");
+        let file = directory.path().join("waivers.toml");
         std::fs::write(&file, text).expect("written");
         read(&file, true).map_err(|error| error.to_string())
     }
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(serde_json::from_str::<Waiver>(&json).expect("read"), expected);
         for wrong in ["'soon'", "'2026-12-31T00:00:00Z'", "2026-12-31T00:00:00Z", "20261231"] {
             let error = waiver(wrong).expect_err(wrong);
-            assert!(error.contains("findings.toml") && error.contains("a date, e.g. 2026-11-21"), "{error}");
+            assert!(error.contains("waivers.toml") && error.contains("a date, e.g. 2026-11-21"), "{error}");
         }
     }
 
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn the_default_file_is_optional() {
-        let missing = Path::new("/nowhere/findings.toml");
+        let missing = Path::new("/nowhere/waivers.toml");
         assert_eq!(read(missing, false).expect("no waivers"), Waivers::new());
         assert!(read(missing, true).is_err());
     }

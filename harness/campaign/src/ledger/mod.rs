@@ -415,13 +415,13 @@ impl Ledger {
         (self.log)(&format!("{}: a run that was cut short is {result}", attempt.campaign));
     }
 
-    /// Looks through a fully fetched run for node failures, before the retention policy may delete its files.
+    /// Looks through a fully fetched run for signs of a violation, before the retention policy may delete its files.
     fn retain(&self, attempt: &Attempt) {
         let is_cut_short = lock(&self.state).cut_short.iter().any(|it| it.directory == attempt.directory);
-        let failure =
-            is_cut_short.then(|| attempt.failure_in_files(&self.campaigns[&attempt.campaign])).flatten();
-        failure.iter().for_each(|result| self.add_salvaged(attempt, result));
-        self.warn(lock(&self.state).retention.add(attempt, is_cut_short && failure.is_none()));
+        let violation =
+            is_cut_short.then(|| attempt.violation_in_files(&self.campaigns[&attempt.campaign])).flatten();
+        violation.iter().for_each(|result| self.add_salvaged(attempt, result));
+        self.warn(lock(&self.state).retention.add(attempt, is_cut_short && violation.is_none()));
     }
 
     /// Cleans up after the last run. Returns lines for the user about what was repeated or deleted, and how to go on.
@@ -433,7 +433,7 @@ impl Ledger {
             match attempt.check(options) {
                 Ok(result) if result.is(Validity::Invalid) => self.add_salvaged(attempt, &result),
                 Ok(_) => attempt
-                    .failure_in_files(options)
+                    .violation_in_files(options)
                     .iter()
                     .for_each(|result| self.add_salvaged(attempt, result)),
                 // It may hold a violation, so the series cannot be valid.

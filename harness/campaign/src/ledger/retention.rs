@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use labrys_checker::failure::Failure;
 use labrys_checker::verdict::Validity;
+use labrys_checker::violation::Violation;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_testbed::remove_data;
 use walkdir::WalkDir;
@@ -68,7 +68,7 @@ impl Retention {
         );
         if summary.validity == Some(Validity::Invalid) {
             kinds.extend(
-                Failure::all(&directory.read_verdict()?).iter().map(|it| Kind::InGate(it.id.to_string())),
+                Violation::all(&directory.read_verdict()?).iter().map(|it| Kind::InGate(it.id.to_string())),
             );
         } else if is_cut_short {
             // A run that was cut short must not displace a finished one as the example of a violation.

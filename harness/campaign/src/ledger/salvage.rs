@@ -60,9 +60,9 @@ impl Attempt {
             })
     }
 
-    /// Returns an unknown result if a node has logged a failure, or if the process of an attached node has exited while its machine was there.
+    /// Returns an unknown result if a node has logged a violation, or if the process of an attached node has exited while its machine was there.
     /// Only the fetched files say so for a run that was cut short.
-    pub fn failure_in_files(&self, options: &TestOptions) -> Option<RunResult> {
+    pub fn violation_in_files(&self, options: &TestOptions) -> Option<RunResult> {
         let run = RunDirectory::open(&self.directory).ok()?;
         let history = run.read_history().ok()?;
         let was_lost = |name: &String| {

@@ -31,7 +31,7 @@ pub enum Message {
     /// Something that has happened.
     Note(String),
     /// A violation. It is printed at once, even during a series.
-    Failure(String),
+    Violation(String),
     /// An error that does not stop the run.
     Warning(String),
     /// The name and the result of a step of `labrys system check`.

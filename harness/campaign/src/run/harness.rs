@@ -111,7 +111,7 @@ fn online_checker_of(
     request: &RunRequest,
     config: &TestConfig,
     directory: &RunDirectory,
-) -> Option<runner::StopCheck> {
+) -> Option<runner::OnlineCheckerFn> {
     // A simulated run makes these requests even without `--fail-fast`, so that the flag does not change the
     // schedule.
     if config.capabilities().has_virtual_time {

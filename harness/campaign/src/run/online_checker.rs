@@ -9,9 +9,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::invariants::RUN_COMPLETED;
 use labrys_checker::verdict::Verdict;
+use labrys_checker::violation::{Violation, ViolationId};
 use labrys_checker::{Budget, Checker};
 use labrys_harness::config::{TestConfig, is_path};
 use labrys_harness::memory::memory_budget_bytes;
@@ -30,7 +30,7 @@ pub(crate) struct OnlineChecker {
     directory: RunDirectory,
     has_given_up: AtomicBool,
     questions: AtomicU32,
-    stopped_by: OnceLock<FailureId>,
+    stopped_by: OnceLock<ViolationId>,
 }
 
 impl OnlineChecker {
@@ -46,7 +46,7 @@ impl OnlineChecker {
     }
 
     /// Returns the violation that stopped the run, if any.
-    pub fn stopped_by(&self) -> Option<FailureId> {
+    pub fn stopped_by(&self) -> Option<ViolationId> {
         self.stopped_by.get().cloned()
     }
 
@@ -62,16 +62,18 @@ impl OnlineChecker {
         }
         // The check at the end reports any error.
         let Ok(verdict) = self.check(is_cancelled) else { return false };
-        let ends_run = |failure: &Failure| match &self.request.until {
-            Until::NewViolation => !self.request.is_known(&failure.id) && !self.may_be_listed_bug(failure),
-            Until::Violation(wanted) => failure.id == *wanted,
-            Until::Recurrence(wanted) => wanted.is_alike(&failure.id),
+        let ends_run = |violation: &Violation| match &self.request.until {
+            Until::NewViolation => {
+                !self.request.is_known(&violation.id) && !self.may_be_listed_bug(violation)
+            }
+            Until::Violation(wanted) => violation.id == *wanted,
+            Until::Recurrence(wanted) => wanted.is_alike(&violation.id),
             Until::TimeLimit => false,
         };
-        Failure::all(&verdict)
+        Violation::all(&verdict)
             .into_iter()
             .find(ends_run)
-            .is_some_and(|failure| self.stopped_by.set(failure.id).is_ok())
+            .is_some_and(|violation| self.stopped_by.set(violation.id).is_ok())
     }
 
     fn check(&self, is_cancelled: &AtomicBool) -> Result<Verdict> {
@@ -94,14 +96,14 @@ impl OnlineChecker {
         verdict
     }
 
-    /// Returns whether `failure` may be a known bug that the user's description lists. Those of built-in
+    /// Returns whether `violation` may be a known bug that the user's description lists. Those of built-in
     /// systems do not count, because they are new to the user.
-    fn may_be_listed_bug(&self, failure: &Failure) -> bool {
+    fn may_be_listed_bug(&self, violation: &Violation) -> bool {
         let system = &self.config.system;
         !labrys_catalog::is_built_in(system.split('@').next().unwrap_or(system))
             && labrys_catalog::bugs::known(system)
                 .iter()
                 .flatten()
-                .any(|bug| bug.may_look_like(&failure.to_string()))
+                .any(|bug| bug.may_look_like(&violation.to_string()))
     }
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args as _, FromArgMatches as _};
-use labrys_checker::failure::FailureId;
-use labrys_harness::config::{ConfigError, RecordedFailure, Sweep, TestConfig, TestOptions, invalid};
+use labrys_checker::violation::ViolationId;
+use labrys_harness::config::{ConfigError, RecordedViolation, Sweep, TestConfig, TestOptions, invalid};
 use labrys_harness::under_test::System;
 use labrys_reports::ViolationSummary;
 use labrys_seed::Seed;
@@ -18,7 +18,7 @@ use super::Recording;
 /// its secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RunRequest {
-    /// The options. With `swarm`, their seed chooses the unset ones. With `failure`, a run that passes is valid only if that is fixed.
+    /// The options. With `swarm`, their seed chooses the unset ones. With `violation`, a run that passes is valid only if that is fixed.
     #[serde(serialize_with = "to_toml", deserialize_with = "from_toml")]
     pub options: TestOptions,
     /// Why the run is made.
@@ -49,16 +49,16 @@ pub enum Until {
     #[default]
     NewViolation,
     /// The given violation, which stopped an earlier run.
-    Violation(FailureId),
+    Violation(ViolationId),
     /// A violation like the one that a campaign file records.
-    Recurrence(RecordedFailure),
+    Recurrence(RecordedViolation),
     /// Only its time limit.
     TimeLimit,
 }
 
 impl Until {
     /// Returns the condition that stops a run where an earlier one stopped.
-    pub(crate) fn as_before(stopped_by: Option<FailureId>) -> Until {
+    pub(crate) fn as_before(stopped_by: Option<ViolationId>) -> Until {
         stopped_by.map_or(Until::TimeLimit, Until::Violation)
     }
 }
@@ -99,7 +99,7 @@ pub struct Experiment {
     /// The point at which the run diverges from the original.
     pub continuation: Option<Continuation>,
     /// The violation whose story to record.
-    pub story: Option<FailureId>,
+    pub story: Option<ViolationId>,
 }
 
 /// A replay up to a given time, which then continues with another seed or fewer faults.
@@ -147,7 +147,7 @@ impl RunRequest {
 
     /// Returns whether this requests a whole sweep rather than one run.
     pub fn is_sweep(&self) -> bool {
-        self.options.failure.is_none()
+        self.options.violation.is_none()
             && configure(&self.options, Seed(0)).is_ok_and(|(config, _)| config.sweep == Sweep::WHOLE)
     }
 
@@ -173,9 +173,9 @@ impl RunRequest {
         self.results.iter().chain(self.recording.iter().flat_map(|it| &it.results)).cloned().collect()
     }
 
-    pub(super) fn is_known(&self, failure: &FailureId) -> bool {
-        self.known.contains(&failure.to_string())
-            || failure.consistency_checker().is_some_and(|it| self.known.contains(it))
+    pub(super) fn is_known(&self, violation: &ViolationId) -> bool {
+        self.known.contains(&violation.to_string())
+            || violation.consistency_checker().is_some_and(|it| self.known.contains(it))
     }
 
     pub(crate) fn is_new(&self, violation: &ViolationSummary) -> bool {

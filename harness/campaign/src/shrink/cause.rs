@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn chance_failures_before_the_moment_seldom_mislead() {
+    fn chance_violations_before_the_moment_seldom_mislead() {
         let is_found = |trial: &u64| {
             let is_chance = |it: &Continuation| {
                 Seed(*trial)
@@ -252,14 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_that_hangs_on_timing_shows_no_fault_to_be_needed() {
+    fn a_violation_that_hangs_on_timing_shows_no_fault_to_be_needed() {
         let (cause, _) = investigated(u64::MAX, |it| it.at_ns > 4 * SECOND_NS);
         assert!(cause.moment().is_some());
         assert_eq!(needed(&cause), [None; 3]);
     }
 
     #[test]
-    fn a_failure_that_seldom_comes_back_gets_more_runs() {
+    fn a_violation_that_seldom_comes_back_gets_more_runs() {
         let (cause, _) =
             investigated(u64::MAX, |it| it.kept.len() == 3 && it.number.unwrap_or(u64::MAX) % 4 == 0);
         assert_eq!((cause.faults[0].with, cause.faults[0].without.runs), (Rate { failed: 5, runs: 18 }, 18));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_without_faults_has_no_moment() {
+    fn a_violation_without_faults_has_no_moment() {
         let (cause, runs) = investigated(u64::MAX, |_| true);
         assert_eq!((cause.moment(), needed(&cause)), (None, vec![Some(false); 3]));
         assert!(cause.describe_moment().contains("It needs no fault") && runs < 30, "{runs}: {cause:?}");

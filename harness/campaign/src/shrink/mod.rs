@@ -17,8 +17,8 @@ mod shrinker;
 
 use std::time::Duration;
 
-use labrys_checker::failure::Failure;
-use labrys_harness::config::{RecordedFailure, TestConfig};
+use labrys_checker::violation::Violation;
+use labrys_harness::config::{RecordedViolation, TestConfig};
 use labrys_history::{EventKind, History};
 use labrys_nemesis::{FaultList, TimedFault};
 use labrys_reports::cause::Rate;
@@ -99,7 +99,7 @@ impl Size {
 #[derive(Debug)]
 pub struct Shrunk {
     pub config: TestConfig,
-    pub failure: Failure,
+    pub violation: Violation,
     pub before: Size,
     pub after: Size,
     pub runs: u64,
@@ -116,12 +116,12 @@ impl Shrunk {
         if !self.config.capabilities().replays {
             return campaign;
         }
-        RecordedFailure { failed, runs, ..RecordedFailure::of(&self.failure.id) }.added_to(&campaign)
+        RecordedViolation { failed, runs, ..RecordedViolation::of(&self.violation.id) }.added_to(&campaign)
     }
 
     /// Describes the violation, and how much smaller its run has become.
     pub fn comment(&self) -> String {
-        format!("{}\nShrunk from {} to {}.", self.failure, self.before.describe(), self.after.describe())
+        format!("{}\nShrunk from {} to {}.", self.violation, self.before.describe(), self.after.describe())
     }
 }
 
@@ -134,7 +134,6 @@ pub fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
         nemesis_interval: unset.nemesis_interval,
         outage_budget: unset.outage_budget,
         fault_free: unset.fault_free,
-        fault_free_every: unset.fault_free_every,
         require_effect: unset.require_effect,
         out: unset.out,
         faults: FaultList(faults),
@@ -154,7 +153,7 @@ pub fn reseeded(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Failed {
     /// How it failed.
-    pub failure: Failure,
+    pub violation: Violation,
     /// Its size.
     pub size: Size,
     /// Time into the run, in milliseconds, after which nothing is needed to reproduce the violation.
@@ -200,7 +199,7 @@ pub struct Search<'a> {
     /// When to stop.
     pub limits: Limits,
     /// Number of times that a candidate must fail, within `limits.seeds` runs, to be accepted.
-    pub required_failures: u64,
+    pub required_violations: u64,
     /// Runs the candidates.
     pub trials: &'a mut dyn Trials,
     /// Called on each improvement, with the number of runs so far.
@@ -210,7 +209,8 @@ pub struct Search<'a> {
 impl Search<'_> {
     /// Makes `candidate` the new best if it fails in the same way often enough.
     pub fn accept(&mut self, candidate: TestConfig) -> Tried {
-        let (attempts, mut missing) = (self.limits.seeds.max(self.required_failures), self.required_failures);
+        let (attempts, mut missing) =
+            (self.limits.seeds.max(self.required_violations), self.required_violations);
         for attempt in 0..attempts {
             if missing > attempts - attempt {
                 break;
@@ -236,14 +236,14 @@ impl Search<'_> {
 
     /// Returns the best run so far. `before` is the size of the original.
     pub fn finish(self, before: Size, is_minimal: bool) -> Shrunk {
-        let Failed { failure, size: after, .. } = self.failed;
-        Shrunk { config: self.best, failure, before, after, runs: self.runs, is_minimal }
+        let Failed { violation, size: after, .. } = self.failed;
+        Shrunk { config: self.best, violation, before, after, runs: self.runs, is_minimal }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use labrys_checker::failure::FailureId;
+    use labrys_checker::violation::ViolationId;
     use labrys_nemesis::{Fault, PartitionShape, PowerLoss, Target};
 
     use super::*;
@@ -255,8 +255,12 @@ mod tests {
     }
 
     fn failed(config: &TestConfig) -> Failed {
-        let failure = Failure { id: FailureId::of_checker("linearizable"), message: String::new() };
-        Failed { failure, size: Size::of(config, 0, &History::default(), config.time_limit), last_ms: 60_000 }
+        let violation = Violation { id: ViolationId::of_checker("linearizable"), message: String::new() };
+        Failed {
+            violation,
+            size: Size::of(config, 0, &History::default(), config.time_limit),
+            last_ms: 60_000,
+        }
     }
 
     impl Trials for Flaky {
@@ -299,7 +303,7 @@ mod tests {
                 best,
                 runs: 0,
                 limits: Limits::default(),
-                required_failures: 1,
+                required_violations: 1,
                 trials: &mut FailsWith(&forms[..=mildest]),
                 report: &mut |_, _| (),
             };
@@ -309,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rare_failure_is_kept_and_a_single_chance_failure_is_not() {
+    fn a_rare_violation_is_kept_and_a_single_chance_violation_is_not() {
         let cut = |number: u64| {
             let duration_ms = if number == 5 { 777 } else { 500 };
             TimedFault::at(number * 1_000, duration_ms, Fault::partition(PartitionShape::Links(Vec::new())))
@@ -320,7 +324,7 @@ mod tests {
             best,
             runs: 0,
             limits: Limits { runs: 10_000, seeds: 6 },
-            required_failures: 2,
+            required_violations: 2,
             trials: &mut Flaky { period: 3 },
             report: &mut |_, _| (),
         };

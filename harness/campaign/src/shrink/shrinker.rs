@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 
-use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::observer::{AppliedFault, applied_faults};
 use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
 use labrys_harness::config::{ConfigError, TestConfig, TestbedKind, invalid};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
@@ -36,7 +36,7 @@ use crate::{Runner, in_parallel, job_count, runs};
 
 /// How often a candidate must show the violation on real nodes. Once could be luck, and each further time
 /// costs more runs.
-const REQUIRED_FAILURES: usize = 2;
+const REQUIRED_VIOLATIONS: usize = 2;
 /// How long a shortened run continues past the time of the last observed violation, because the violation may come later next time.
 const SLACK_MS: u64 = 1_500;
 /// The share of the remaining time that the search may use. The rest is for measuring how often the shrunk run fails.
@@ -60,7 +60,7 @@ struct Entry {
     /// The configuration, as TOML.
     config: String,
     /// Every way in which the run failed. Empty if it did not.
-    failures: Vec<Failed>,
+    violations: Vec<Failed>,
 }
 
 /// A run that reproduced the violation.
@@ -96,7 +96,7 @@ pub struct Shrinker<'a> {
     /// The checker or anomaly that the user asked to preserve.
     violates: Option<String>,
     /// The violation to preserve, once a run has shown it.
-    preserved: Option<FailureId>,
+    preserved: Option<ViolationId>,
     /// Whether a later run has had that violation, or one that differs only in its anomaly.
     has_seen_alike: bool,
     started: Instant,
@@ -127,7 +127,7 @@ impl<'a> Shrinker<'a> {
         let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
         // Skip lines that do not parse, e.g. because a crash cut them short. Their runs are executed again.
         for entry in text.lines().filter_map(|line| serde_json::from_str::<Entry>(line).ok()) {
-            recorded.entry(entry.config).or_default().push_back(entry.failures);
+            recorded.entry(entry.config).or_default().push_back(entry.violations);
         }
         // Put the run directories next to the journal, because the system's temporary directory is often too small for a cluster's data.
         let out = tempfile::Builder::new().prefix(".shrinking-").tempdir_in(journal.with_file_name("."))?;
@@ -153,7 +153,7 @@ impl<'a> Shrinker<'a> {
     /// the simulator.
     ///
     /// # Errors
-    /// Returns an error if the run in `directory` is unreadable or did not fail, or if `config` cannot run.
+    /// Returns an error if the run in `directory` is unreadable or has no violation, or if `config` cannot run.
     pub fn reproduce(
         &mut self,
         config: &TestConfig,
@@ -164,13 +164,14 @@ impl<'a> Shrinker<'a> {
         let (mut best, mut before, mut told) = (config.clone(), None, None);
         if let Some(path) = directory {
             let directory = RunDirectory::open(path)?;
-            let failures = failures(&directory.read_config()?, &directory)?;
-            let names: Vec<String> = failures.iter().map(|failed| failed.failure.id.to_string()).collect();
+            let violations = violations_of_run(&directory.read_config()?, &directory)?;
+            let names: Vec<String> =
+                violations.iter().map(|failed| failed.violation.id.to_string()).collect();
             if names.is_empty() {
-                let problem = "nothing to shrink, because the run did not fail".to_owned();
+                let problem = "nothing to shrink, because the run has no violation".to_owned();
                 bail!(ConfigError::System { path: path.to_owned(), problem });
             }
-            let Some(failed) = self.choose(failures) else {
+            let Some(failed) = self.choose(violations) else {
                 bail!(invalid(
                     "--property",
                     format!("the run has no such violation. Use {}", names.join(" or "))
@@ -178,9 +179,9 @@ impl<'a> Shrinker<'a> {
             };
             (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
             if directory.read_config()?.to_toml() == config.to_toml()
-                && self.tell_story(&directory, &failed.failure)
+                && self.tell_story(&directory, &failed.violation)
             {
-                told = Some(failed.failure.clone());
+                told = Some(failed.violation.clone());
             }
             if config.fail_fast && !config.capabilities().replays {
                 // The run has stopped at its violation, perhaps hours before its time limit.
@@ -220,7 +221,7 @@ impl<'a> Shrinker<'a> {
             return Ok(None);
         };
         let before = before.unwrap_or(failed.size);
-        let is_original = best == *config && told.as_ref() == Some(&failed.failure);
+        let is_original = best == *config && told.as_ref() == Some(&failed.violation);
         let config = TestConfig { out: TestConfig::defaults().out, ..best };
         Ok(Some(Reproduced { config, failed, before, is_original, rate }))
     }
@@ -240,7 +241,7 @@ impl<'a> Shrinker<'a> {
                 Err(OutOfRuns) => break,
             }
             runs += 1;
-            if seen.len() >= if candidate.capabilities().replays { 1 } else { REQUIRED_FAILURES } {
+            if seen.len() >= if candidate.capabilities().replays { 1 } else { REQUIRED_VIOLATIONS } {
                 break;
             }
         }
@@ -273,14 +274,14 @@ impl<'a> Shrinker<'a> {
         limits: Limits,
         report: &'s mut dyn FnMut(&Size, u64),
     ) -> Search<'s> {
-        let Rate { failed: required_failures, runs } = start.rate;
+        let Rate { failed: required_violations, runs } = start.rate;
         let limits = Limits { seeds: limits.seeds.max(runs + runs / 2), ..limits };
         Search {
             best: start.config.clone(),
             failed: start.failed.clone(),
             runs,
             limits,
-            required_failures,
+            required_violations,
             trials: self,
             report,
         }
@@ -321,14 +322,14 @@ impl<'a> Shrinker<'a> {
         None
     }
 
-    /// Logs the story of `failure`. Returns whether `run` has it.
-    fn tell_story(&self, run: &RunDirectory, failure: &Failure) -> bool {
+    /// Logs the story of `violation`. Returns whether `run` has it.
+    fn tell_story(&self, run: &RunDirectory, violation: &Violation) -> bool {
         let story = runs::read_json::<Story>(&run.story());
-        let Some(story) = story.filter(|story| story.failure.as_ref().is_none_or(|id| *id == failure.id))
+        let Some(story) = story.filter(|story| story.violation.as_ref().is_none_or(|id| *id == violation.id))
         else {
             return false;
         };
-        format!("{failure}\n\n{}\n", story.text()).lines().for_each(self.runner.log);
+        format!("{violation}\n\n{}\n", story.text()).lines().for_each(self.runner.log);
         true
     }
 
@@ -344,18 +345,19 @@ impl<'a> Shrinker<'a> {
         kept: &Path,
         original: Option<&Path>,
     ) -> anyhow::Result<Explained> {
-        let (config, failure, log) = (start.config.clone(), start.failed.failure.clone(), self.runner.log);
+        let (config, violation, log) =
+            (start.config.clone(), start.failed.violation.clone(), self.runner.log);
         let original = original.map(RunDirectory::open).transpose()?;
         let run = match &original {
             Some(original) if start.is_original => original.clone(),
             Some(_) | None => {
-                let experiment = Experiment { story: Some(failure.id.clone()), ..Experiment::default() };
+                let experiment = Experiment { story: Some(violation.id.clone()), ..Experiment::default() };
                 let run = keep(&self.start(&config, Some(&experiment))?, kept, &config)?;
-                self.tell_story(&run, &failure);
+                self.tell_story(&run, &violation);
                 run
             }
         };
-        let (mut cause, ids) = suspects(&failure.id, &run)?;
+        let (mut cause, ids) = suspects(&violation.id, &run)?;
         log(if ids.is_empty() {
             "Faults\n  No fault came before the violation."
         } else {
@@ -366,10 +368,10 @@ impl<'a> Shrinker<'a> {
             all.iter().filter_map(|it| Some(labrys_harness::faults::pin(it.id, &it.resolved.point()?))),
         );
         let tell = |fault: &Suspect| log(&fault.to_string());
-        let perform = |batch: &[Continuation]| self.continued(&config, &failure.id, &pins, batch);
+        let perform = |batch: &[Continuation]| self.continued(&config, &violation.id, &pins, batch);
         cause::screen(&mut cause.faults, &ids, &perform, &tell);
         self.allow(STEP_SHARE);
-        let perform = |batch: &[Continuation]| self.continued(&config, &failure.id, &pins, batch);
+        let perform = |batch: &[Continuation]| self.continued(&config, &violation.id, &pins, batch);
         cause::confirm(&mut cause.faults, &ids, &perform, &tell);
 
         self.allow(STEP_SHARE);
@@ -384,7 +386,7 @@ impl<'a> Shrinker<'a> {
 
         self.allow(STEP_SHARE);
         log("Moment");
-        cause::find_moment(&mut cause, &|batch| self.continued(&config, &failure.id, &[], batch));
+        cause::find_moment(&mut cause, &|batch| self.continued(&config, &violation.id, &[], batch));
         log(&format!("  {}", cause.describe_moment()));
         add_to_report(&run, &cause)?;
         if let Some(original) = original
@@ -416,7 +418,7 @@ impl<'a> Shrinker<'a> {
     fn continued(
         &self,
         config: &TestConfig,
-        failure: &FailureId,
+        violation: &ViolationId,
         pins: &[u64],
         batch: &[Continuation],
     ) -> Vec<Option<bool>> {
@@ -431,8 +433,9 @@ impl<'a> Shrinker<'a> {
             if self.is_stopped() {
                 return None;
             }
-            let (_, failures) = outcome.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
-            Some(failures.iter().any(|it| it.failure.id.is_alike(failure)))
+            let (_, violations) =
+                outcome.inspect_err(|error| self.runner.warn(&format!("{error:#}"))).ok()?;
+            Some(violations.iter().any(|it| it.violation.id.is_alike(violation)))
         })
     }
 
@@ -442,30 +445,30 @@ impl<'a> Shrinker<'a> {
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> Rate {
         let (mut failed, mut runs) = (0, 0);
         while runs < repeats && !self.is_stopped() {
-            let failures = self.execute(&attempted(config, "reproduction", runs + 1));
+            let violations = self.execute(&attempted(config, "reproduction", runs + 1));
             if !self.is_stopped() {
                 runs += 1;
-                failed += u64::from(failures.is_ok_and(|failures| self.choose(failures).is_some()));
+                failed += u64::from(violations.is_ok_and(|violations| self.choose(violations).is_some()));
             }
         }
         Rate { failed, runs }
     }
 
-    /// Returns the violation to preserve, if it is among `failures`. The first one that matches `violates` is
+    /// Returns the violation to preserve, if it is among `violations`. The first one that matches `violates` is
     /// preserved from then on. If the user named only a checker, the anomaly may change, but different
     /// crashes never match.
-    fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
+    fn choose(&mut self, violations: Vec<Failed>) -> Option<Failed> {
         if let Some(preserved) = &self.preserved {
-            self.has_seen_alike |= failures.iter().any(|failed| failed.failure.id.is_alike(preserved));
+            self.has_seen_alike |= violations.iter().any(|failed| failed.violation.id.is_alike(preserved));
         }
-        let is_wanted = |id: &FailureId| match (&self.preserved, &self.violates) {
+        let is_wanted = |id: &ViolationId| match (&self.preserved, &self.violates) {
             (None, None) => true,
             (None, Some(name)) => id.is_called(name),
             (Some(preserved), None) => id == preserved,
             (Some(preserved), Some(name)) => id.is_called(name) && id.is_alike(preserved),
         };
-        let failed = failures.into_iter().find(|failed| is_wanted(&failed.failure.id))?;
-        self.preserved.get_or_insert_with(|| failed.failure.id.clone());
+        let failed = violations.into_iter().find(|failed| is_wanted(&failed.violation.id))?;
+        self.preserved.get_or_insert_with(|| failed.violation.id.clone());
         Some(failed)
     }
 
@@ -494,7 +497,8 @@ impl<'a> Shrinker<'a> {
         experiment: Option<&Experiment>,
     ) -> anyhow::Result<(Validity, Vec<Failed>)> {
         let run = self.start(config, experiment)?;
-        let result = run.read_verdict().and_then(|verdict| Ok((verdict.validity, failures(config, &run)?)));
+        let result =
+            run.read_verdict().and_then(|verdict| Ok((verdict.validity, violations_of_run(config, &run)?)));
         fs::remove_dir_all(run.path()).with_context(|| run.path().display().to_string())?;
         result
     }
@@ -509,7 +513,7 @@ impl<'a> Shrinker<'a> {
         if !config.capabilities().replays && !self.is_stopped() {
             (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
         }
-        result.map(|(_, failures)| failures)
+        result.map(|(_, violations)| violations)
     }
 
     /// Returns the next outcome of an attempt from the journal. If none is left, performs it and appends its
@@ -520,8 +524,8 @@ impl<'a> Shrinker<'a> {
         attempt: u64,
     ) -> Result<anyhow::Result<Vec<Failed>>, OutOfRuns> {
         let text = attempted(candidate, "shrink", attempt).to_toml();
-        if let Some(failures) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
-            return Ok(Ok(failures));
+        if let Some(violations) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
+            return Ok(Ok(violations));
         }
         // The first attempt keeps its seed and usually reproduces the violation, so parallel attempts would
         // be wasted.
@@ -532,7 +536,7 @@ impl<'a> Shrinker<'a> {
         }
         let configs = (attempt..attempt + jobs).map(|attempt| attempted(candidate, "shrink", attempt));
         let outcomes = in_parallel(configs, jobs, |config| {
-            Ok(Entry { failures: self.execute(&config)?, config: config.to_toml() })
+            Ok(Entry { violations: self.execute(&config)?, config: config.to_toml() })
         });
         if self.is_stopped() {
             return Err(OutOfRuns);
@@ -547,14 +551,14 @@ impl<'a> Shrinker<'a> {
         let first = outcomes.next().expect("there is at least one job");
         outcomes
             .flatten()
-            .for_each(|entry| self.recorded.entry(entry.config).or_default().push_back(entry.failures));
-        Ok(first.map(|entry| entry.failures))
+            .for_each(|entry| self.recorded.entry(entry.config).or_default().push_back(entry.violations));
+        Ok(first.map(|entry| entry.violations))
     }
 }
 
 impl Trials for Shrinker<'_> {
     fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
-        Ok(match self.replay_or_execute(candidate, attempt)?.map(|failures| self.choose(failures)) {
+        Ok(match self.replay_or_execute(candidate, attempt)?.map(|violations| self.choose(violations)) {
             Ok(Some(failed)) => Trial::Failed(Box::new(attempted(candidate, "shrink", attempt)), failed),
             Ok(None) => Trial::Passed,
             Err(error) => {
@@ -566,12 +570,12 @@ impl Trials for Shrinker<'_> {
 }
 
 /// Returns when the violation shows in `run`, the faults before that, and their IDs.
-fn suspects(id: &FailureId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
+fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
     let (history, verdict, schedule) = (run.read_history()?, run.read_verdict()?, schedule(run)?);
-    let failure = Failure::all(&verdict).into_iter().find(|it| it.id == *id);
-    let failure = failure.context("the run does not replay: the violation did not reproduce")?;
+    let violation = Violation::all(&verdict).into_iter().find(|it| it.id == *id);
+    let violation = violation.context("the run does not replay: the violation did not reproduce")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
-    let shown_ns = detected_ns(&failure, &history, &verdict).unwrap_or(end_ns);
+    let shown_ns = detected_ns(&violation, &history, &verdict).unwrap_or(end_ns);
     let suspect = |applied: AppliedFault| {
         let fault =
             schedule.iter().find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;
@@ -579,7 +583,7 @@ fn suspects(id: &FailureId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u6
         Some((Suspect { what: fault.resolved.to_string(), from_ns, to_ns, ..Suspect::default() }, fault.id))
     };
     let (faults, ids) = applied_faults(&history).into_iter().filter_map(suspect).unzip();
-    Ok((Cause { failure: failure.message, shown_ns, faults, ..Cause::default() }, ids))
+    Ok((Cause { violation: violation.message, shown_ns, faults, ..Cause::default() }, ids))
 }
 
 /// Moves a run of `config` to `kept`, where it replaces an earlier run that was explained, but nothing else.
@@ -601,9 +605,9 @@ fn add_to_report(run: &RunDirectory, cause: &Cause) -> anyhow::Result<()> {
     runs::RecordedRun::read(&run.read_config()?, run)?.write_report()
 }
 
-/// Returns when the history first shows `failure`, or one like it.
-fn detected_ns(failure: &Failure, history: &History, verdict: &Verdict) -> Option<u64> {
-    let alike = violations(verdict).filter(|(id, _)| id.is_alike(&failure.id));
+/// Returns when the history first shows `violation`, or one like it.
+fn detected_ns(violation: &Violation, history: &History, verdict: &Verdict) -> Option<u64> {
+    let alike = violations(verdict).filter(|(id, _)| id.is_alike(&violation.id));
     alike.filter_map(|(_, evidence)| completed_ns(evidence, history)).min()
 }
 
@@ -613,17 +617,17 @@ fn attempted(config: &TestConfig, purpose: &str, attempt: u64) -> TestConfig {
     reseeded(config, purpose, if config.capabilities().replays { attempt } else { 0 })
 }
 
-/// Returns every way in which the run in `directory` failed.
-fn failures(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec<Failed>> {
+/// Returns every violation of the run in `directory`.
+fn violations_of_run(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec<Failed>> {
     let verdict = directory.read_verdict()?;
     let history = directory.read_history()?;
     let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
     let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
-    let failed = |failure: Failure| {
-        let detected_ms = detected_ns(&failure, &history, &verdict).map(|time_ns| time_ns / 1_000_000);
+    let failed = |violation: Violation| {
+        let detected_ms = detected_ns(&violation, &history, &verdict).map(|time_ns| time_ns / 1_000_000);
         // Round up to whole seconds, so that a violation that comes slightly earlier by chance does not count as progress.
         let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
-        Failed { failure, size, last_ms }
+        Failed { violation, size, last_ms }
     };
-    Ok(Failure::all(&verdict).into_iter().map(failed).collect())
+    Ok(Violation::all(&verdict).into_iter().map(failed).collect())
 }

@@ -17,9 +17,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use labrys_checker::coverage::{self, Coverage, Gap};
-use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::observer::applied_faults;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_checker::violation::{Violation, ViolationId};
 use labrys_harness::config::{Sweep, TestConfig};
 use labrys_harness::faults::stall_time;
 use labrys_harness::interrupt;
@@ -53,7 +53,7 @@ pub struct SweepLimits {
     /// No batch starts after this time, except for the first ones.
     pub deadline: Option<Instant>,
     /// Returns whether the sweep goes on after a violation.
-    pub goes_on_after: Arc<dyn Fn(&FailureId) -> bool + Send + Sync>,
+    pub goes_on_after: Arc<dyn Fn(&ViolationId) -> bool + Send + Sync>,
 }
 
 impl Default for SweepLimits {
@@ -87,7 +87,7 @@ struct State {
     /// The runs that are kept, because they are not valid.
     reported: Vec<RunResult>,
     /// The checks that were unknown beside a violation.
-    undecided: Vec<Failure>,
+    undecided: Vec<Violation>,
     /// The verdicts of the batches.
     verdicts: Vec<Verdict>,
     /// Whether any shard has a point to try.
@@ -96,7 +96,7 @@ struct State {
 }
 
 impl State {
-    fn failures(&self) -> impl Iterator<Item = &Failure> {
+    fn violations(&self) -> impl Iterator<Item = &Violation> {
         self.reported.iter().flat_map(|run| &run.violates)
     }
 
@@ -129,7 +129,7 @@ impl Sweeper<'_> {
             if !self.goes_on(&state) || first.violates.iter().any(|it| it.id.is_bare_exit_code()) {
                 let unswept =
                     CheckVerdict::new(SWEEP, Validity::Unknown, "no point was tried".to_owned(), Vec::new());
-                state.undecided.push(Failure::from(&unswept));
+                state.undecided.push(Violation::from(&unswept));
                 return Ok(RunResult {
                     undecided: state.undecided,
                     sweep: Some(SweepProgress::default()),
@@ -154,15 +154,15 @@ impl Sweeper<'_> {
                 Some(worst) => worst.clone(),
                 None => concluded.context("a first run that has not passed is reported")??,
             };
-        for failure in state.failures() {
-            if result.violates.iter().all(|other| other.id != failure.id) {
-                result.violates.push(failure.clone());
+        for violation in state.violations() {
+            if result.violates.iter().all(|other| other.id != violation.id) {
+                result.violates.push(violation.clone());
             }
         }
-        result.violates.sort_by_key(|failure| (self.limits.goes_on_after)(&failure.id));
+        result.violates.sort_by_key(|violation| (self.limits.goes_on_after)(&violation.id));
         result.undecided = state.undecided.clone();
         if result.is(Validity::Invalid) && self.why_undecided(state).is_some() {
-            result.undecided.push(Failure::from(&check));
+            result.undecided.push(Violation::from(&check));
         }
         if let Err(error) = result.directory().and_then(|run| run.make_latest()) {
             (self.listener)(Message::Warning(format!("{error:#}")));
@@ -172,7 +172,7 @@ impl Sweeper<'_> {
 
     /// Returns whether a run has a violation that ends the sweep.
     fn is_final(&self, run: &RunResult) -> bool {
-        run.violates.iter().any(|failure| !(self.limits.goes_on_after)(&failure.id))
+        run.violates.iter().any(|violation| !(self.limits.goes_on_after)(&violation.id))
     }
 
     fn goes_on(&self, state: &State) -> bool {
@@ -262,7 +262,7 @@ impl Sweeper<'_> {
                 )));
             }
             // The first run has had the same warnings.
-            Message::Note(_) | Message::Failure(_) | Message::Warning(_) | Message::Step(..) => {}
+            Message::Note(_) | Message::Violation(_) | Message::Warning(_) | Message::Step(..) => {}
         };
         in_parallel(batches.iter().enumerate(), batches.len() as u64, |(job, batch)| {
             (self.perform)(
@@ -296,9 +296,9 @@ impl Sweeper<'_> {
                 fired.iter().rev().filter(|(_, began_ns)| *began_ns <= end_ns).map(|(point, _)| *point),
             )
         };
-        for Failure { id, .. } in &result.violates {
+        for Violation { id, .. } in &result.violates {
             let has_ended = state.reported.iter().any(|run| self.is_final(run));
-            if !has_ended && state.failures().all(|known| known.id != *id) {
+            if !has_ended && state.violations().all(|known| known.id != *id) {
                 let times_ns = violations(&verdict)
                     .filter(|(other, _)| other == id)
                     .filter_map(|(_, it)| completed_ns(it, &history));

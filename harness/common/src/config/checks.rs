@@ -112,11 +112,6 @@ impl TestConfig {
         ] {
             check(duration >= MIN_DURATION, option, || "must be at least 1ms".to_owned())?;
         }
-        check(
-            self.fault_free.is_zero() || self.fault_free_every >= MIN_DURATION,
-            "fault-free-every",
-            || "must be at least 1ms".to_owned(),
-        )?;
         for (key, latency) in [("link-latency", self.link_latency), ("sync-latency", self.sync_latency)] {
             check(latency <= Duration::from_secs(1), key, || "must be at most 1s".to_owned())?;
         }

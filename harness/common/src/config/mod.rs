@@ -11,11 +11,11 @@ mod checks;
 mod commands;
 mod concurrency;
 mod disk;
-mod failure;
 mod faults;
 mod secrets;
 mod sweep;
 mod testbed;
+mod violation;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -35,10 +35,10 @@ use thiserror::Error;
 
 pub use self::commands::UserCommands;
 pub use self::concurrency::{Concurrency, MIN_THREADS_FOR_TWO_WRITERS};
-pub use self::failure::RecordedFailure;
 pub use self::faults::{ClockControl, InboundCut};
 pub use self::sweep::Sweep;
 pub use self::testbed::{Capabilities, TestbedKind};
+pub use self::violation::RecordedViolation;
 
 use self::faults::read_faults;
 pub use self::faults::tolerated_families;
@@ -101,7 +101,8 @@ macro_rules! options {
             /// The violation that this simulated run once showed, as `labrys shrink` records it. If the run is now valid, its faults are
             /// tried with enough other seeds to show that the bug is fixed. A gate runs such a campaign once, with its own seed
             #[arg(skip)]
-            pub failure: Option<RecordedFailure>,
+            #[serde(alias = "failure")]
+            pub violation: Option<RecordedViolation>,
         }
 
         /// A complete test configuration.
@@ -121,7 +122,7 @@ macro_rules! options {
         impl TestConfig {
             /// Returns the options that resolve to this configuration.
             pub fn to_options(&self) -> TestOptions {
-                TestOptions { $($field: Some(self.$field.clone()),)+ swarm: None, failure: None }
+                TestOptions { $($field: Some(self.$field.clone()),)+ swarm: None, violation: None }
             }
         }
 
@@ -137,7 +138,7 @@ macro_rules! options {
                 let swarm = self.swarm.or(other.swarm);
                 let secret = merge_options(self.secret.clone(), other.secret.clone());
                 let rest = TestOptions { $($field: self.$field.or(other.$field),)+ ..TestOptions::default() };
-                TestOptions { option, secret, swarm, failure: self.failure.or(other.failure), ..rest }
+                TestOptions { option, secret, swarm, violation: self.violation.or(other.violation), ..rest }
             }
 
             /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was given. To
@@ -153,7 +154,7 @@ macro_rules! options {
                 let key_count_was_given = self.key_count.is_some();
                 let nodes_was_given = self.nodes.is_some();
                 let consistency_was_given = self.consistency.is_some();
-                let (fault_free, fault_free_every) = (self.fault_free, self.fault_free_every);
+                let fault_free = self.fault_free;
                 let mut config = TestConfig {
                     $($field: self.$field.unwrap_or_else(|| $default(fresh_seed)),)+
                     groups: Vec::new(),
@@ -173,7 +174,6 @@ macro_rules! options {
                 }
                 let interval = config.longest_interval();
                 config.fault_free = fault_free.unwrap_or(interval);
-                config.fault_free_every = fault_free_every.unwrap_or(interval.saturating_mul(6));
                 config
             }
         }
@@ -252,14 +252,10 @@ options! {
     failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
     /// Length of each fault-free period, in which the cluster can recover; 0s disables these periods
     ///
-    /// Defaults to --nemesis-interval. If --nemesis-interval is 0s, defaults to ten times --failover-time
+    /// Defaults to --nemesis-interval. If --nemesis-interval is 0s, defaults to ten times --failover-time. The time between two
+    /// periods is six times that default
     @skip fault_free: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::from_secs(5);
-    /// Time between fault-free periods
-    ///
-    /// Defaults to six times --nemesis-interval. If --nemesis-interval is 0s, defaults to sixty times --failover-time
-    @skip fault_free_every: Duration [serde "humantime_serde" / "humantime_serde::option"]
-        = |_| Duration::from_secs(30);
     /// Maximum percentage of the run in which planned faults may leave the cluster without a majority or a leader; 100 means unlimited
     ///
     /// The planner shortens or drops faults to stay within this budget. Some fault kinds consist of several coordinated faults, called a
@@ -488,6 +484,12 @@ impl TestConfig {
         TestOptions::default().with_defaults(Seed(0))
     }
 
+    /// Returns the time between two fault-free periods. A longer one lets more faults overlap, but gives the
+    /// cluster fewer chances to recover.
+    pub fn fault_period(&self) -> Duration {
+        self.longest_interval().saturating_mul(6)
+    }
+
     /// Returns the interval that fault-free periods scale with.
     fn longest_interval(&self) -> Duration {
         if self.nemesis_interval.is_zero() {
@@ -516,7 +518,7 @@ impl TestConfig {
     }
 
     /// Returns whether the run is only a command, without a system or faults.
-    pub fn is_lone_command(&self) -> bool {
+    pub fn is_standalone_command(&self) -> bool {
         self.has_command() && self.system == NO_SYSTEM && self.has_faults().is_ok_and(|has| !has)
     }
 
@@ -616,7 +618,7 @@ fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let key = text.get(span.clone())?;
     let defaults = toml::Table::try_from(TestConfig::defaults()).ok()?;
-    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm", "failure"]).collect();
+    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm", "violation"]).collect();
     if known.contains(&key) || !text.parse::<toml::Table>().ok()?.contains_key(key) {
         return None;
     }

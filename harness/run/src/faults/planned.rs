@@ -161,7 +161,7 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
         interval_ms,
         failover_ms,
         intervals_ms: config.kind_intervals()?.into_iter().map(own_interval).collect(),
-        fault_period_ms: if config.fault_free.is_zero() { 0 } else { milliseconds(config.fault_free_every) },
+        fault_period_ms: if config.fault_free.is_zero() { 0 } else { milliseconds(config.fault_period()) },
         fault_free_ms: milliseconds(config.fault_free),
         outage_percent: config.outage_budget,
         groups: config.groups.clone(),
@@ -197,7 +197,7 @@ mod tests {
         let toml = "nemesis = [\"kill\"]\ntime-limit = \"10m\"\nnemesis-interval = \"0s\"\nfailover-time = \"200ms\"";
         let config = config(toml);
         assert_eq!(
-            (config.fault_free, config.fault_free_every),
+            (config.fault_free, config.fault_period()),
             (Duration::from_secs(2), Duration::from_secs(12))
         );
         let lengths: Vec<u64> =
@@ -207,11 +207,12 @@ mod tests {
     }
 
     #[test]
-    fn fault_free_periods_have_the_given_length_and_spacing() {
-        let toml = "nemesis = [\"kill\"]\ntime-limit = \"2m\"\nnemesis-interval = \"1s\"\nfault-free = \"10s\"\nfault-free-every = \"20s\"";
+    fn fault_free_periods_have_the_given_length_and_are_six_intervals_apart() {
+        let toml =
+            "nemesis = [\"kill\"]\ntime-limit = \"4m\"\nnemesis-interval = \"1s\"\nfault-free = \"10s\"";
         let faults = planned(&config(toml)).expect("a plan").schedule.faults;
-        // The first period starts after half an interval plus 20 s.
-        let is_free = |ms: u64| (ms + 30_000 - 500) % 30_000 >= 20_000;
+        // The first period starts after six and a half intervals.
+        let is_free = |ms: u64| (ms + 16_000 - 500) % 16_000 >= 6_000;
         assert!(faults.len() > 20, "{faults:?}");
         assert!(
             faults.iter().all(|fault| !is_free(fault.at_ms) && !is_free(fault.at_ms + fault.duration_ms - 1))

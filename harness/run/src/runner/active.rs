@@ -17,7 +17,7 @@ use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any, from_iter};
 use labrys_workloads::{Workload, WorkloadOptions};
 use tokio::task::JoinHandle;
 
-use super::fail_fast::{StopCheck, await_violation};
+use super::fail_fast::{OnlineCheckerFn, await_violation};
 use super::hosts::HostWatch;
 use crate::config::{InboundCut, Sweep, TestConfig, TestbedKind};
 use crate::deployment::Deployment;
@@ -52,7 +52,7 @@ pub(super) struct Test<'a> {
     pub workload: &'a Source,
     pub plan: &'a Plan,
     pub directory: &'a RunDirectory,
-    pub stop_check: Option<&'a StopCheck>,
+    pub online_checker: Option<&'a OnlineCheckerFn>,
 }
 
 /// The components of a running test.
@@ -183,11 +183,16 @@ impl ActiveRun {
         let Test { config, .. } = test;
         let recorder = Arc::clone(&self.recorder);
         let violation = async {
-            match test.stop_check {
+            match test.online_checker {
                 // A sweep already checks the system after each of its points.
-                Some(stop_check) if config.sweep == Sweep::OFF => {
-                    await_violation(stop_check, cluster, &recorder, config.capabilities().has_virtual_time)
-                        .await
+                Some(online_checker) if config.sweep == Sweep::OFF => {
+                    await_violation(
+                        online_checker,
+                        cluster,
+                        &recorder,
+                        config.capabilities().has_virtual_time,
+                    )
+                    .await
                 }
                 Some(_) | None => std::future::pending().await,
             }
@@ -234,7 +239,7 @@ impl ActiveRun {
     pub fn record_unprotected_data(&self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
         match cluster.has_disk_faults().then(|| cluster.unprotected_data()).flatten() {
             Some(found) if found.is_all_data => {
-                self.record(Observation::finding("data-in-volumes", Validity::Unknown, &found.message))?;
+                self.record(Observation::check_result("data-in-volumes", Validity::Unknown, &found.message))?;
             }
             found => warnings.extend(found.map(|found| found.message)),
         }
@@ -372,12 +377,12 @@ impl ActiveRun {
             return Ok(());
         }
         if nodes.is_empty() {
-            return self.record(Observation::finding(NO_CRASHES.name(), Validity::Valid, ""));
+            return self.record(Observation::check_result(NO_CRASHES.name(), Validity::Valid, ""));
         }
         let reason = format!(
             "the process of {nodes} exited, although no fault had killed it. Its own log may say why. If it was only a launcher, let `pid` in hosts.toml read a PID file"
         );
-        self.record(Observation::finding(NO_CRASHES.name(), Validity::Unknown, &reason))
+        self.record(Observation::check_result(NO_CRASHES.name(), Validity::Unknown, &reason))
     }
 
     /// Closes the history of a run that `error` has ended, after recording the observations of the nodes that

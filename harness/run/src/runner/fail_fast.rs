@@ -11,7 +11,7 @@ use crate::under_test::{Cluster, LogScans};
 
 /// A callback that checks the history so far, and returns whether the run should stop. It may block, but
 /// should return once its argument, a cancellation flag, is set.
-pub type StopCheck = Arc<dyn Fn(&AtomicBool) -> bool + Send + Sync>;
+pub type OnlineCheckerFn = Arc<dyn Fn(&AtomicBool) -> bool + Send + Sync>;
 
 /// The minimum pause between two checks. A shorter one stops sooner after a violation, but reads the history
 /// more often.
@@ -34,9 +34,9 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Calls `stop_check` periodically, and returns once it says that the run should stop.
+/// Calls `online_checker` periodically, and returns once it says that the run should stop.
 pub(super) async fn await_violation(
-    stop_check: &StopCheck,
+    online_checker: &OnlineCheckerFn,
     cluster: &Cluster,
     recorder: &Recorder,
     has_virtual_time: bool,
@@ -51,8 +51,8 @@ pub(super) async fn await_violation(
             recorder.record(observation.draft())?;
         }
         recorder.flush();
-        let (stop_check, is_cancelled) = (Arc::clone(stop_check), Arc::clone(&cancellation.0));
-        if tokio::task::spawn_blocking(move || stop_check(&is_cancelled)).await? {
+        let (online_checker, is_cancelled) = (Arc::clone(online_checker), Arc::clone(&cancellation.0));
+        if tokio::task::spawn_blocking(move || online_checker(&is_cancelled)).await? {
             return Ok(());
         }
         pause = MIN_PAUSE.max(if has_virtual_time {

@@ -6,10 +6,10 @@
 //! time, so there the history is checked all the same, and a violation wins over the error.
 
 mod active;
-mod alone;
 mod check;
 mod fail_fast;
 mod hosts;
+mod standalone;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ use tokio::sync::watch;
 use self::active::{ActiveRun, COMPARE_AND_SET, Test};
 use self::check::conclude;
 pub use self::check::{Recorded, RunOutcome, check_later};
-pub use self::fail_fast::StopCheck;
+pub use self::fail_fast::OnlineCheckerFn;
 use crate::config::{ClockControl, TestConfig, TestbedKind};
 use crate::deployment::{Deployment, blame_lost_host, only_steps_wall_clocks};
 use crate::error::ErrorKind;
@@ -73,10 +73,10 @@ pub async fn run(
     system: &System,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
-    stop_check: Option<&StopCheck>,
+    online_checker: Option<&OnlineCheckerFn>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
-    let result = run_unmasked(config, system, namespaces, directory, stop_check, progress).await;
+    let result = run_unmasked(config, system, namespaces, directory, online_checker, progress).await;
     let package = python_directory(&directory.internal());
     if package.exists()
         && let Err(error) = std::fs::remove_dir_all(&package)
@@ -99,7 +99,7 @@ async fn run_unmasked(
     system: &System,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
-    stop_check: Option<&StopCheck>,
+    online_checker: Option<&OnlineCheckerFn>,
     progress: watch::Sender<Progress>,
 ) -> Result<Ran> {
     tracing::info!("{}", Phase::SettingUp);
@@ -124,7 +124,7 @@ async fn run_unmasked(
     }
     let stop = Stop::new();
     let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
-    let test = Test { config, workload: &workload, plan: &plan, directory, stop_check };
+    let test = Test { config, workload: &workload, plan: &plan, directory, online_checker };
     let result = run_on(&mut deployment, test, checkers, progress, &stop).await;
     watcher.abort();
     let was_valid = result
@@ -184,9 +184,9 @@ async fn run_on(
 ) -> Result<Ran> {
     let Test { config, directory, .. } = test;
     progress.send_modify(|progress| progress.time_limit = config.time_limit);
-    let recorded = if config.is_lone_command() {
+    let recorded = if config.is_standalone_command() {
         enter(&progress, Phase::Running);
-        alone::record(&deployment.cluster, test, stop).await?
+        standalone::record(&deployment.cluster, test, stop).await?
     } else {
         record_or_salvage(deployment, test, &progress, stop).await?
     };
@@ -349,7 +349,7 @@ async fn record(
     let stopped_early = active.record_interrupt(ran_for, config.time_limit)?;
     if let Some(error) = &nemesis_error {
         let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
-        active.record(Observation::finding("faults-undone", Validity::Unknown, &reason))?;
+        active.record(Observation::check_result("faults-undone", Validity::Unknown, &reason))?;
     }
     active.close(&deployment.cluster).await?;
     let (states, statements) = deployment.cluster.reached().await?;

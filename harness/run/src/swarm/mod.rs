@@ -45,7 +45,6 @@ pub const DRAWN: &[&str] = &[
     "nemesis-interval",
     "failover-time",
     "fault-free",
-    "fault-free-every",
     "outage-budget",
     "inbound-cut",
     "option",

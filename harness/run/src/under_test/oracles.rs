@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use labrys_checker::failure::slug;
 use labrys_checker::observer::AssertionOutcome;
+use labrys_checker::violation::slug;
 use regex::{Regex, RegexSet};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -28,7 +28,7 @@ pub(super) const ASSERTION_FILES: [&str; 2] = [ASSERTIONS_FILE, "sdk.jsonl"];
 pub(super) const ASSERTIONS_ARCHIVE: &str = "earlier-assertions.jsonl";
 
 /// Panics, failed assertions and sanitizer reports, as the runtimes of Rust, Go, C, Java and Python print them.
-const FAILURES: [&str; 6] = [
+const RUNTIME_ERRORS: [&str; 6] = [
     r"\bpanicked at\b",
     r"^(panic|fatal error): |http: panic serving",
     r"Assertion .* failed|ASSERTION FAILED|\bAssertionError\b",
@@ -41,9 +41,9 @@ const FAILURES: [&str; 6] = [
 const CORRUPTION: &str =
     r"(?i)\b(is corrupt(ed)?|data corruption|corruption detected|(checksum|crc) mismatch)\b";
 
-/// The [`FAILURES`], and then [`CORRUPTION`].
+/// The [`RUNTIME_ERRORS`], and then [`CORRUPTION`].
 static DEFAULTS: LazyLock<RegexSet> = LazyLock::new(|| {
-    RegexSet::new(FAILURES.into_iter().chain([CORRUPTION])).expect("the patterns are tested")
+    RegexSet::new(RUNTIME_ERRORS.into_iter().chain([CORRUPTION])).expect("the patterns are tested")
 });
 
 /// The errors that disk faults inject. A process may report one by a panic, whether or not it survives that.
@@ -62,7 +62,8 @@ const MAX_LINE_CHARS: usize = 300;
 #[serde(default, deny_unknown_fields)]
 pub struct LogPatterns {
     /// Lines that make the run invalid, besides the default ones.
-    pub failures: Vec<String>,
+    #[serde(alias = "failures")]
+    pub violations: Vec<String>,
     /// Lines that are never violations, even if another pattern matches them.
     pub allowed: Vec<String>,
 }
@@ -79,14 +80,14 @@ pub(super) struct Circumstances {
 
 impl LogPatterns {
     pub(super) fn check(&self) -> Result<(), String> {
-        let mut patterns = self.failures.iter().chain(&self.allowed);
+        let mut patterns = self.violations.iter().chain(&self.allowed);
         patterns
             .try_for_each(|pattern| Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}")))
     }
 
     /// Returns a function that tells whether a line may report a violation, depending on its circumstances.
     pub(super) fn matcher(&self) -> impl Fn(&str) -> bool + use<> {
-        let [own, allowed] = [&self.failures, &self.allowed]
+        let [own, allowed] = [&self.violations, &self.allowed]
             .map(|patterns| RegexSet::new(patterns).expect("the patterns were checked"));
         move |line| (own.is_match(line) || DEFAULTS.is_match(line)) && !allowed.is_match(line)
     }
@@ -104,9 +105,9 @@ impl LogPatterns {
             DEFAULTS
                 .matches(line)
                 .iter()
-                .any(|pattern| pattern < FAILURES.len() || !circumstances.has_disk_faults)
+                .any(|pattern| pattern < RUNTIME_ERRORS.len() || !circumstances.has_disk_faults)
         };
-        let (own, allowed) = (RegexSet::new(&self.failures)?, RegexSet::new(&self.allowed)?);
+        let (own, allowed) = (RegexSet::new(&self.violations)?, RegexSet::new(&self.allowed)?);
         let (mut violations, mut offset, mut counts) = (Vec::new(), 0, BTreeMap::new());
         let mut is_within_limit = |line: &str| {
             *counts.entry(slug(line)).and_modify(|count| *count += 1).or_insert(1) <= MAX_SIMILAR_VIOLATIONS
@@ -243,7 +244,7 @@ impl Assertion {
 mod tests {
     use super::*;
 
-    fn failures(patterns: &LogPatterns, log: &str, has_crashed: bool, has_disk_faults: bool) -> usize {
+    fn violations(patterns: &LogPatterns, log: &str, has_crashed: bool, has_disk_faults: bool) -> usize {
         let crashes = has_crashed.then_some(0..u64::MAX).into_iter().collect();
         patterns
             .scan(
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_patterns_match_failures_and_no_settings() {
+    fn the_default_patterns_match_violations_and_no_settings() {
         let defaults = LogPatterns::default();
         for line in [
             "thread 'tokio-runtime-worker' panicked at src/log.rs:10:5:",
@@ -268,14 +269,14 @@ mod tests {
             "wal: crc mismatch",
         ] {
             assert_eq!(
-                [failures(&defaults, line, false, false), failures(&defaults, line, true, false)],
+                [violations(&defaults, line, false, false), violations(&defaults, line, true, false)],
                 [1, 0],
                 "{line}"
             );
         }
-        assert_eq!(failures(&defaults, "wal: crc mismatch", false, true), 0);
+        assert_eq!(violations(&defaults, "wal: crc mismatch", false, true), 0);
         assert_eq!(
-            failures(
+            violations(
                 &defaults,
                 "{\"initial-corrupt-check\":false,\"panic-on-error\":true,\"assertions\":\"on\"}",
                 false,
@@ -318,8 +319,8 @@ mod tests {
     #[test]
     fn a_description_adds_and_allows_lines() {
         let patterns: LogPatterns =
-            toml::from_str("failures = ['^FATAL']\nallowed = ['in a test']").expect("a table");
-        assert_eq!(failures(&patterns, "FATAL: gap\nFATAL in a test\npanic: in a test\n", false, false), 1);
+            toml::from_str("violations = ['^FATAL']\nallowed = ['in a test']").expect("a table");
+        assert_eq!(violations(&patterns, "FATAL: gap\nFATAL in a test\npanic: in a test\n", false, false), 1);
         assert!(LogPatterns { allowed: vec!["(".to_owned()], ..patterns }.check().is_err());
     }
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use labrys_checker::CheckSpec;
-use labrys_checker::failure::Failure;
 use labrys_checker::observer::{CommandFailure, CommandPhase, CommandProblem};
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::violation::Violation;
 use labrys_history::{ReadOptions, read_history};
 use labrys_programs::Model;
 
@@ -162,7 +162,7 @@ impl Circumstances<'_> {
                     .add_undecided(format!("recorded {file}, which cannot be checked: {error:#}"));
             }
         };
-        for Failure { id: violates, message } in Failure::all(&verdict) {
+        for Violation { id: violates, message } in Violation::all(&verdict) {
             if matches!(self.command.kind, Kind::Parallel | Kind::Anytime) {
                 judgement.add_undecided(format!(
                     "recorded {file}, which is invalid, unless commands beside it used its keys"

@@ -6,8 +6,8 @@
 use std::sync::LazyLock;
 
 use anyhow::{Result, ensure};
-use labrys_checker::failure::slug;
 use labrys_checker::observer::CommandFailure;
+use labrys_checker::violation::slug;
 use labrys_sanitize::secrets;
 use regex::Regex;
 use roxmltree::{Document, Node};

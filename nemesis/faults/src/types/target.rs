@@ -10,7 +10,7 @@
 //! Examples: `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node), `leader of shard-2`. A name is that
 //! of a node, a role or a group. `labrys_nemesis::resolve` defines what each target selects.
 //!
-//! In files, a plain list of names or numbers can also be written as `{ named = ["n1"] }` and `{ numbers = [1] }`.
+//! In files, a plain list of names can also be written as `{ named = ["n1"] }`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -48,9 +48,8 @@ impl schemars::JsonSchema for Target {
         schemars::json_schema!({
             "description": "The nodes that a fault hits, chosen when it starts.",
             "anyOf": [
-                { "type": "string", "description": "An expression, e.g. `leader`, `n1 + n3` or `one of followers`." },
+                { "type": "string", "description": "An expression, e.g. `leader`, `n1 + n3`, `#2` (the second node) or `one of followers`." },
                 { "type": "object", "description": "Nodes by name.", "required": ["named"], "properties": { "named": { "type": "array", "items": { "type": "string" } } } },
-                { "type": "object", "description": "Nodes by position, from 1.", "required": ["numbers"], "properties": { "numbers": { "type": "array", "items": { "type": "integer" } } } },
             ],
         })
     }
@@ -290,14 +289,12 @@ fn word_or_name(word: &str) -> Result<Target, String> {
 enum RawTarget {
     Text(String),
     Named { named: Vec<String> },
-    Numbers { numbers: Vec<usize> },
 }
 
 impl From<Target> for RawTarget {
     fn from(target: Target) -> RawTarget {
         match target {
             Target::Named(named) => RawTarget::Named { named },
-            Target::Numbers(numbers) => RawTarget::Numbers { numbers },
             other => RawTarget::Text(other.to_string()),
         }
     }
@@ -310,7 +307,6 @@ impl TryFrom<RawTarget> for Target {
         match raw {
             RawTarget::Text(text) => text.parse(),
             RawTarget::Named { named } => Ok(Target::Named(named)),
-            RawTarget::Numbers { numbers } => Ok(Target::Numbers(numbers)),
         }
     }
 }
@@ -383,7 +379,7 @@ mod tests {
         for (target, expected) in [
             (Target::Leader, r#""leader""#),
             (Target::Named(vec!["n1".to_owned()]), r#"{"named":["n1"]}"#),
-            (Target::Numbers(vec![2]), r#"{"numbers":[2]}"#),
+            (Target::Numbers(vec![3, 2]), r##""#3 + #2""##),
             (parsed("leader + one of followers"), r#""leader + one of followers""#),
         ] {
             assert_eq!(json(&target), expected);

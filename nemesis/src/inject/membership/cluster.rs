@@ -258,10 +258,12 @@ impl<'a> Cluster<'a> {
         if node.is_held_down() {
             return Err(format!("{name} is kept stopped by another fault").into());
         }
+        let data = node.daemon()?.data_directory.clone();
+        let data = data.ok_or("the daemon's data directory is unknown")?;
         node.kill()?;
-        empty(node.host, &commands.data_directory)?;
+        empty(node.host, &data)?;
         // Otherwise a power cut could bring the removed member's data back.
-        node.host.run("sync", &["--", &commands.data_directory.to_string_lossy()])?;
+        node.host.run("sync", &["--", &data.to_string_lossy()])?;
         let args = CommandLine(commands.joiner_args.clone()).filled(&[("id", &id.to_string())]).0;
         let previous = node.daemon()?.clone();
         let program = commands.joiner_program.clone().unwrap_or(previous.program);

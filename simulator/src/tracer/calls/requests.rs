@@ -63,7 +63,7 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
             let kill = (daemon, TrapAction::Kill);
             world.messages.fired.values().find(|fired| **fired == kill).ok_or(Errno::NOENT)?;
         }
-        Request::SlowFromTheStart => world.is_standalone_command = true,
+        Request::StandaloneCommand => world.is_standalone_command = true,
         Request::WatchForDeadlock => world.watches_for_deadlock_since_ns = Some(now_ns),
         Request::Deadlock => return serde_json::to_value(&world.deadlock).map_err(|_| Errno::INVAL),
         Request::CachingRunner(variable) => {

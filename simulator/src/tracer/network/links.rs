@@ -45,7 +45,7 @@ impl Rule {
     /// Returns how much longer a segment takes if it is not lost.
     fn delay_us(&mut self, how: &Degradation, bytes: usize, now_ns: i64, random: &mut Rng) -> u64 {
         let now_us = (now_ns / MICROSECOND).cast_unsigned();
-        let full_us = random.random_range(how.least_us..=how.most_us.max(how.least_us));
+        let full_us = random.random_range(how.min_us..=how.max_us.max(how.min_us));
         let grown_us = full_us.saturating_mul(now_us - self.since_us).checked_div(how.growth_us);
         let sending_us = (bytes as u64 * 8_000).checked_div(how.kbit_per_s).unwrap_or(0);
         self.busy_until_us = self.busy_until_us.max(now_us) + sending_us;

@@ -121,7 +121,7 @@ pub struct World {
     /// The exit codes of the processes that have ended.
     pub exit_codes: BTreeMap<Tid, u8>,
     pub messages: Messages,
-    /// See [`Request::SlowFromTheStart`](crate::control::Request::SlowFromTheStart).
+    /// See [`Request::StandaloneCommand`](crate::control::Request::StandaloneCommand).
     pub is_standalone_command: bool,
     /// See [`Request::WatchForDeadlock`](crate::control::Request::WatchForDeadlock).
     pub watches_for_deadlock_since_ns: Option<i64>,

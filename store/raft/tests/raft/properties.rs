@@ -8,7 +8,7 @@ use labrys_raft::{Defect, Defects};
 use crate::disk::Loss;
 use crate::oracle::Counts;
 use crate::oracle::Property::{self, *};
-use crate::simulation::{self, CHECKED, Setting, Simulation};
+use crate::simulation::{self, CHECKED, Simulation, SimulationOptions};
 
 /// Returns the number of schedules to run: `LABRYS_RAFT_SCHEDULES`, or 1,000.
 #[allow(clippy::disallowed_methods, reason = "the environment sets the number of schedules")]
@@ -43,9 +43,9 @@ const MIN_PER_SIXTEEN_SCHEDULES: [(&str, usize); 15] = [
 fn run_part(part: u64) -> Counts {
     let mut total = Counts::new();
     for seed in (part..schedules()).step_by(PARTS as usize) {
-        let setting = Setting { compacts: seed / PARTS % 4 == 3, ..CHECKED };
-        let counts = simulation::run(seed, setting)
-            .unwrap_or_else(|_| panic!("{}", simulation::explain(seed, setting)));
+        let options = SimulationOptions { compacts: seed / PARTS % 4 == 3, ..CHECKED };
+        let counts = simulation::run(seed, options)
+            .unwrap_or_else(|_| panic!("{}", simulation::explain(seed, options)));
         counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
     }
     total
@@ -68,15 +68,15 @@ fn each_random_schedule_keeps_every_property_and_heals() {
     }
 }
 
-/// A setting in which the oracle does not check messages against the sender's disk. A promise that is not durable is then detected only
+/// Options with which the oracle does not check messages against the sender's disk. A promise that is not durable is then detected only
 /// if it leads to a violation of another property.
-const NO_DISK_CHECK: Setting = Setting { ignores_disk: true, ..CHECKED };
+const NO_DISK_CHECK: SimulationOptions = SimulationOptions { ignores_disk: true, ..CHECKED };
 
 /// The properties that can reveal lost entries.
 const LOST: &[Property] = &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost, LogMatching];
 
-/// Each defect, the setting that exposes it, and a list of properties, at least one of which it must violate.
-const BREAKS: &[(Defect, Setting, &[Property])] = &[
+/// Each defect, the options that expose it, and a list of properties, at least one of which it must violate.
+const BREAKS: &[(Defect, SimulationOptions, &[Property])] = &[
     (Defect::VoteNotPersisted, NO_DISK_CHECK, &[ElectionSafety, LogMatching]),
     (Defect::ElectionNoLogCheck, CHECKED, &[LeaderCompleteness]),
     (Defect::ElectionCompareLengthOnly, NO_DISK_CHECK, &[LeaderCompleteness]),
@@ -110,13 +110,13 @@ const BREAKS: &[(Defect, Setting, &[Property])] = &[
     (Defect::CompactionDropsLiveEntries, NO_DISK_CHECK, &[StartsFromItsDisk, Liveness]),
     (
         Defect::SnapshotInstallKeepsLog,
-        Setting { compacts: true, ..CHECKED },
+        SimulationOptions { compacts: true, ..CHECKED },
         &[StateMachineSafety, LogMatching, Liveness],
     ),
     (Defect::SnapshotInstallBoundaryBeforeData, CHECKED, &[DurableBeforePromised]),
     (
         Defect::SnapshotInstallBoundaryBeforeData,
-        Setting { compacts: true, ..NO_DISK_CHECK },
+        SimulationOptions { compacts: true, ..NO_DISK_CHECK },
         &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost, StartsFromItsDisk],
     ),
     (Defect::SnapshotIndexOffByOne, CHECKED, &[AppliedOnceInOrder]),
@@ -126,9 +126,9 @@ const BREAKS: &[(Defect, Setting, &[Property])] = &[
 const DEFECT_BUDGET: u64 = 20_000;
 
 /// Asserts that `defect` is detected by the cluster's behaviour, not by a node's own assertions.
-fn assert_detected(defect: Defect, setting: Setting, expected: &[Property]) {
-    let setting = Setting { defects: Defects::NONE.with(defect), ..setting };
-    let violations = (0..DEFECT_BUDGET).filter_map(|seed| simulation::run(seed, setting).err());
+fn assert_detected(defect: Defect, options: SimulationOptions, expected: &[Property]) {
+    let options = SimulationOptions { defects: Defects::NONE.with(defect), ..options };
+    let violations = (0..DEFECT_BUDGET).filter_map(|seed| simulation::run(seed, options).err());
     let found = violations.map(|violation| violation.property).find(|found| expected.contains(found));
     assert!(found.is_some(), "{defect}: none of {expected:?} within {DEFECT_BUDGET} schedules");
 }
@@ -137,8 +137,8 @@ fn assert_detected(defect: Defect, setting: Setting, expected: &[Property]) {
 #[ignore = "slow: searches for each defect"]
 fn every_defect_breaks_a_property_in_some_schedule() {
     std::thread::scope(|scope| {
-        for (defect, setting, expected) in BREAKS {
-            scope.spawn(move || assert_detected(*defect, *setting, expected));
+        for (defect, options, expected) in BREAKS {
+            scope.spawn(move || assert_detected(*defect, *options, expected));
         }
     });
 }
@@ -147,8 +147,8 @@ fn every_defect_breaks_a_property_in_some_schedule() {
 /// are ignored. They can occur because a leader counts its own disk towards a quorum without sending a message that the oracle could
 /// check, so its lost entries may show up as a violation of leader completeness instead.
 fn violations_with_lying_disk(loss: Loss) -> BTreeSet<String> {
-    let setting = Setting { first_disk_loses: Some(loss), ..CHECKED };
-    let violations = (0..100).filter_map(|seed| simulation::run(seed, setting).err());
+    let options = SimulationOptions { first_disk_loses: Some(loss), ..CHECKED };
+    let violations = (0..100).filter_map(|seed| simulation::run(seed, options).err());
     let promises = violations.filter(|violation| violation.property == DurableBeforePromised);
     let first_words = promises.map(|violation| {
         let words = violation.detail.split_whitespace().skip(2).take(3);
@@ -169,11 +169,11 @@ fn oracle_detects_a_term_vote_or_entry_that_is_not_on_disk() {
 
 #[test]
 fn a_schedule_is_a_function_of_its_seed_down_to_every_effect() {
-    let setting = Setting { traces: true, ..CHECKED };
+    let options = SimulationOptions { traces: true, ..CHECKED };
     let mut lines = 0;
     for seed in 0..50 {
         let trace = || {
-            let mut simulation = Simulation::new(seed, setting);
+            let mut simulation = Simulation::new(seed, options);
             let outcome = simulation.run().map_err(|violation| violation.to_string());
             (outcome, simulation.cluster.trace)
         };

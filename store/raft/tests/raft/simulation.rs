@@ -46,7 +46,7 @@ pub enum Action {
 
 /// Options for the cluster and the oracle.
 #[derive(Clone, Copy, Debug)]
-pub struct Setting {
+pub struct SimulationOptions {
     pub defects: Defects,
     /// Turns off [`crate::oracle::Oracle::checks_disk`].
     pub ignores_disk: bool,
@@ -59,7 +59,7 @@ pub struct Setting {
 }
 
 /// A correct cluster with all checks enabled.
-pub const CHECKED: Setting = Setting {
+pub const CHECKED: SimulationOptions = SimulationOptions {
     defects: Defects::NONE,
     ignores_disk: false,
     first_disk_loses: None,
@@ -81,13 +81,13 @@ pub struct Simulation {
 
 impl Simulation {
     /// Derives the cluster and its fault rates from `seed`.
-    pub fn new(seed: u64, setting: Setting) -> Simulation {
+    pub fn new(seed: u64, options: SimulationOptions) -> Simulation {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let count = *[1, 2, 3, 3, 3, 4, 5, 5].choose(&mut rng).expect("not empty");
         let mut template = random_config(&mut rng, count);
-        template.defects = setting.defects;
+        template.defects = options.defects;
         let mut weights = random_weights(&mut rng);
-        if setting.compacts {
+        if options.compacts {
             (template.kept_entries, template.max_pending) = (0, 200);
             weights.extend([(Action::Propose, 60), (Action::TakeSnapshot, 60)]);
             weights.extend([(Action::Cut, 4), (Action::Reconnect, 4)]);
@@ -99,10 +99,10 @@ impl Simulation {
         });
         let mut cluster = Cluster::new(configs);
         let count = count + spare;
-        cluster.oracle.checks_disk = !setting.ignores_disk;
-        cluster.oracle.trusts_assertions = setting.defects.is_empty();
-        cluster.trace = setting.traces.then(Vec::new);
-        cluster.servers[0].disk.loses = setting.first_disk_loses;
+        cluster.oracle.checks_disk = !options.ignores_disk;
+        cluster.oracle.trusts_assertions = options.defects.is_empty();
+        cluster.trace = options.traces.then(Vec::new);
+        cluster.servers[0].disk.loses = options.first_disk_loses;
         for position in 0..cluster.servers.len() {
             cluster.servers[position].clock_ms = rng.random_range(0..1000);
             cluster.start(position, LogIndex(0)).expect("an empty disk is recoverable");
@@ -447,15 +447,15 @@ fn random_weights(rng: &mut ChaCha8Rng) -> Vec<(Action, u32)> {
     weights
 }
 
-pub fn run(seed: u64, setting: Setting) -> Result<Counts, Violation> {
-    let mut simulation = Simulation::new(seed, setting);
+pub fn run(seed: u64, options: SimulationOptions) -> Result<Counts, Violation> {
+    let mut simulation = Simulation::new(seed, options);
     simulation.run()?;
     Ok(simulation.cluster.oracle.counts)
 }
 
 /// Reruns a failing schedule and returns the end of its trace.
-pub fn explain(seed: u64, setting: Setting) -> String {
-    let mut simulation = Simulation::new(seed, Setting { traces: true, ..setting });
+pub fn explain(seed: u64, options: SimulationOptions) -> String {
+    let mut simulation = Simulation::new(seed, SimulationOptions { traces: true, ..options });
     let violation = simulation.run().err();
     let trace = simulation.cluster.trace.unwrap_or_default();
     let shown = trace.len().saturating_sub(80);

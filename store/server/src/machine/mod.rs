@@ -46,7 +46,7 @@ pub use state::LocalContext;
 
 use crate::api::limits::MAX_TRANSACTION_BYTES;
 use digest::Digests;
-use state::{Setting, State};
+use state::{LocalConfig, State};
 
 /// The limits of a state machine. They affect outcomes, so they must be equal on all nodes.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +94,7 @@ impl Default for MachineOptions {
 #[derive(Clone, Debug)]
 pub struct Machine {
     state: State,
-    setting: Setting,
+    config: LocalConfig,
     digests: Digests,
 }
 
@@ -103,14 +103,14 @@ impl Machine {
     pub fn new(options: MachineOptions, defects: Defects) -> Machine {
         Machine {
             state: State::default(),
-            setting: Setting { options, defects, context: LocalContext::default() },
+            config: LocalConfig { options, defects, context: LocalContext::default() },
             digests: Digests::new(LogIndex(0), 0, options.kept_digests),
         }
     }
 
     /// Sets the replica-local context. The machine reads it only when a defect is enabled.
     pub fn set_local_context(&mut self, context: LocalContext) {
-        self.setting.context = context;
+        self.config.context = context;
     }
 
     /// Applies the next entry. Returns `None` if it contains no client command.
@@ -124,7 +124,7 @@ impl Machine {
         let revision = self.state.keys.revision();
         let outcome = match &entry.payload {
             Payload::Noop | Payload::Membership(_) => None,
-            Payload::Command(bytes) => self.state.apply(bytes, entry.index, &self.setting),
+            Payload::Command(bytes) => self.state.apply(bytes, entry.index, &self.config),
         };
         self.digests.add(entry, outcome.as_ref(), &self.state, revision);
         outcome

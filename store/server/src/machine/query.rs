@@ -73,17 +73,17 @@ impl Machine {
     pub fn read(&self, query: &Query) -> Reading {
         let keys = &self.state.keys;
         let readable = |requested: &Option<Revision>| {
-            keys.readable(if self.setting.defects.has(Defect::TxnReadsLatest) { None } else { *requested })
+            keys.readable(if self.config.defects.has(Defect::TxnReadsLatest) { None } else { *requested })
         };
         let scan = |range, revision, select: fn(Version) -> Version| match readable(revision) {
             Ok(revision) => {
-                Found::Range(keys.range(range, revision, self.setting.options.max_transaction_bytes, select))
+                Found::Range(keys.range(range, revision, self.config.options.max_transaction_bytes, select))
             }
             Err(problem) => Found::Problem(problem),
         };
         let found = match query {
             Query::Revision => Found::Revision,
-            Query::Shard(query) => Found::Shard(self.state.shard.read(query, self.setting.defects)),
+            Query::Shard(query) => Found::Shard(self.state.shard.read(query, self.config.defects)),
             Query::Get { key, revision } => match readable(revision) {
                 Ok(revision) => Found::Value(keys.get_at(key, revision)),
                 Err(problem) => Found::Problem(problem),

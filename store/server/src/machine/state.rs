@@ -30,7 +30,7 @@ pub struct LocalContext {
 
 /// The non-replicated settings of a machine.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Setting {
+pub(super) struct LocalConfig {
     pub(super) options: MachineOptions,
     pub(super) defects: Defects,
     pub(super) context: LocalContext,
@@ -55,45 +55,44 @@ pub(super) struct State {
 
 impl State {
     /// Returns the log time, or the replica's own clock if the defect passed as `own_clock` is enabled.
-    fn clock_ms(&self, setting: &Setting, own_clock: Defect) -> u64 {
-        if setting.defects.has(own_clock) { setting.context.clock_ms } else { self.time_ms }
+    fn clock_ms(&self, config: &LocalConfig, own_clock: Defect) -> u64 {
+        if config.defects.has(own_clock) { config.context.clock_ms } else { self.time_ms }
     }
 
     /// Applies the command at `index`. Returns `None` for a tick.
-    pub(super) fn apply(&mut self, bytes: &[u8], index: LogIndex, setting: &Setting) -> Option<Outcome> {
+    pub(super) fn apply(&mut self, bytes: &[u8], index: LogIndex, config: &LocalConfig) -> Option<Outcome> {
         let Ok(Stamped { time_ms, body }) = Stamped::decode(bytes) else {
             return Some(Outcome::Malformed);
         };
         self.time_ms = self.time_ms.max(time_ms);
         let deferred = std::mem::take(&mut self.deferred);
-        self.expire_leases(setting);
-        self.sessions.expire(&setting.options.sessions, self.clock_ms(setting, Defect::DedupExpiryClock));
+        self.expire_leases(config);
+        self.sessions.expire(&config.options.sessions, self.clock_ms(config, Defect::DedupExpiryClock));
         let outcome = match body {
             Body::Client(Command { write_id: WriteId::NONE, operation }) => {
-                Some(self.outcome_of(operation, index, setting))
+                Some(self.outcome_of(operation, index, config))
             }
-            Body::Client(command) => Some(self.execute_once(command, index, setting)),
+            Body::Client(command) => Some(self.execute_once(command, index, config)),
             Body::Tick { revoked } => {
                 for lease in revoked {
-                    self.end_lease(lease, setting);
+                    self.end_lease(lease, config);
                 }
                 None
             }
         };
-        self.commit(deferred, setting);
-        self.compact_old(setting);
+        self.commit(deferred, config);
+        self.compact_old(config);
         outcome
     }
 
     /// Executes a command unless it is a duplicate.
-    fn execute_once(&mut self, command: Command, index: LogIndex, setting: &Setting) -> Outcome {
-        let now_ms = self.clock_ms(setting, Defect::DedupExpiryClock);
-        let records_session =
-            setting.context.proposed_here || !setting.defects.has(Defect::DedupNotReplicated);
-        match self.sessions.deduplicate(&command.write_id, &setting.options.sessions, now_ms) {
+    fn execute_once(&mut self, command: Command, index: LogIndex, config: &LocalConfig) -> Outcome {
+        let now_ms = self.clock_ms(config, Defect::DedupExpiryClock);
+        let records_session = config.context.proposed_here || !config.defects.has(Defect::DedupNotReplicated);
+        match self.sessions.deduplicate(&command.write_id, &config.options.sessions, now_ms) {
             None => {}
-            Some(Outcome::Done(_)) if setting.defects.has(Defect::NoRequestDeduplication) => {}
-            Some(Outcome::SessionExpired) if setting.defects.has(Defect::DedupNotReplicated) => {}
+            Some(Outcome::Done(_)) if config.defects.has(Defect::NoRequestDeduplication) => {}
+            Some(Outcome::SessionExpired) if config.defects.has(Defect::DedupNotReplicated) => {}
             // A retry gets the original outcome and changes nothing (thesis 6.3).
             Some(outcome @ (Outcome::Done(_) | Outcome::Forgotten)) => {
                 self.sessions.touch(command.write_id.session, index, now_ms);
@@ -101,28 +100,28 @@ impl State {
             }
             Some(refused) => return refused,
         }
-        let outcome = self.outcome_of(command.operation, index, setting);
+        let outcome = self.outcome_of(command.operation, index, config);
         if records_session {
             self.sessions.record(&command.write_id, outcome.clone(), index, now_ms);
-            self.sessions.bound_replies(setting.options.max_reply_bytes);
-            self.sessions.expire(&setting.options.sessions, now_ms);
+            self.sessions.bound_replies(config.options.max_reply_bytes);
+            self.sessions.expire(&config.options.sessions, now_ms);
         }
         outcome
     }
 
-    fn outcome_of(&mut self, operation: Operation, index: LogIndex, setting: &Setting) -> Outcome {
-        let done = self.execute(operation, setting);
+    fn outcome_of(&mut self, operation: Operation, index: LogIndex, config: &LocalConfig) -> Outcome {
+        let done = self.execute(operation, config);
         Outcome::Done(Written { index, revision: self.keys.revision(), done })
     }
 
-    fn execute(&mut self, operation: Operation, setting: &Setting) -> Done {
+    fn execute(&mut self, operation: Operation, config: &LocalConfig) -> Done {
         match operation {
-            Operation::Step(step) => match self.execute_steps(vec![step], setting) {
+            Operation::Step(step) => match self.execute_steps(vec![step], config) {
                 Ok(mut results) => Done::Step(results.remove(0)),
                 Err((_, problem)) => Done::Step(StepResult::Problem(problem)),
             },
-            Operation::Transaction(transaction) => self.transact(transaction, setting),
-            Operation::Commit(commit) => self.commit_interactive(commit, setting),
+            Operation::Transaction(transaction) => self.transact(transaction, config),
+            Operation::Commit(commit) => self.commit_interactive(commit, config),
             Operation::Compact { revision } => match self.keys.readable(Some(revision)) {
                 Err(problem) => Done::Revision(problem),
                 Ok(first) if first == self.keys.compacted() => {
@@ -135,36 +134,36 @@ impl State {
             },
             Operation::GrantLeaseAs { lease, .. } if self.leases.get(lease).is_some() => Done::LeaseExists,
             Operation::GrantLease { .. } | Operation::GrantLeaseAs { .. }
-                if self.leases.len() >= setting.options.max_leases =>
+                if self.leases.len() >= config.options.max_leases =>
             {
                 Done::TooManyLeases
             }
             Operation::GrantLease { ttl_ms } => {
-                let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
+                let now_ms = self.clock_ms(config, Defect::TtlWallClock);
                 Done::LeaseGranted { lease: self.leases.grant(ttl_ms, now_ms) }
             }
             Operation::GrantLeaseAs { lease, ttl_ms } => {
-                let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
+                let now_ms = self.clock_ms(config, Defect::TtlWallClock);
                 self.leases.grant_as(lease, ttl_ms, now_ms);
                 Done::LeaseGranted { lease }
             }
             Operation::RenewLease { lease } => {
-                let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
+                let now_ms = self.clock_ms(config, Defect::TtlWallClock);
                 match self.leases.renew(lease, now_ms) {
                     Some(ttl_ms) => Done::LeaseRenewed { ttl_ms },
                     None => Done::LeaseUnknown,
                 }
             }
             Operation::RevokeLease { lease } => {
-                if self.end_lease(lease, setting) {
+                if self.end_lease(lease, config) {
                     Done::LeaseRevoked
                 } else {
                     Done::LeaseUnknown
                 }
             }
-            Operation::Shard(command) => Done::Shard(self.shard.apply(command, setting.defects)),
+            Operation::Shard(command) => Done::Shard(self.shard.apply(command, config.defects)),
             Operation::AcquireLock { name, lease } => {
-                self.acquire(&name, lease, setting.options.max_lease_bytes)
+                self.acquire(&name, lease, config.options.max_lease_bytes)
             }
             Operation::ReleaseLock { name, token } => self.release(&name, token),
         }
@@ -174,31 +173,30 @@ impl State {
     fn execute_steps(
         &mut self,
         steps: Vec<Step>,
-        setting: &Setting,
+        config: &LocalConfig,
     ) -> Result<Vec<StepResult>, (u32, StepProblem)> {
         let (results, writes) =
-            Overlay::new(&self.keys, &self.leases, &setting.options, self.time_ms).all(steps)?;
-        self.commit(writes, setting);
+            Overlay::new(&self.keys, &self.leases, &config.options, self.time_ms).all(steps)?;
+        self.commit(writes, config);
         Ok(results)
     }
 
-    fn transact(&mut self, transaction: Transaction, setting: &Setting) -> Done {
-        if transaction::examined_bytes(&transaction, &self.keys) > setting.options.max_examined_bytes {
+    fn transact(&mut self, transaction: Transaction, config: &LocalConfig) -> Done {
+        if transaction::examined_bytes(&transaction, &self.keys) > config.options.max_examined_bytes {
             return Done::Aborted { held: false, step: 0, problem: StepProblem::TooMuchWork };
         }
         let Transaction { conditions, then, otherwise } = transaction;
         let held = conditions
             .iter()
-            .all(|condition| transaction::holds(condition, &self.keys, &self.locks, setting.defects));
-        match self.execute_steps(if held { then } else { otherwise }, setting) {
+            .all(|condition| transaction::holds(condition, &self.keys, &self.locks, config.defects));
+        match self.execute_steps(if held { then } else { otherwise }, config) {
             Ok(results) => Done::Transaction { held, results },
             Err((step, problem)) => Done::Aborted { held, step, problem },
         }
     }
 
-    fn commit_interactive(&mut self, commit: Commit, setting: &Setting) -> Done {
-        if let Some(conflict) = transaction::conflict(&commit, &self.keys, &setting.options, setting.defects)
-        {
+    fn commit_interactive(&mut self, commit: Commit, config: &LocalConfig) -> Done {
+        if let Some(conflict) = transaction::conflict(&commit, &self.keys, &config.options, config.defects) {
             return conflict;
         }
         let mut writes = Writes::new();
@@ -207,36 +205,36 @@ impl State {
             let lease = self.keys.version(&key).and_then(|version| version.record.lease);
             writes.insert(key, value.map(|value| super::keys::NewValue { value, lease }));
         }
-        self.commit(writes, setting);
+        self.commit(writes, config);
         Done::Committed
     }
 
     /// Applies `writes` atomically as one revision.
-    fn commit(&mut self, mut writes: Writes, setting: &Setting) {
-        if setting.defects.has(Defect::TxnNotAtomic)
+    fn commit(&mut self, mut writes: Writes, config: &LocalConfig) {
+        if config.defects.has(Defect::TxnNotAtomic)
             && let Some(second) = writes.keys().nth(1).cloned()
         {
             self.deferred.append(&mut writes.split_off(&second));
         }
         // Replicas would diverge if a local clock entered the state, so a correct store uses log time here.
-        let now_ms = self.clock_ms(setting, Defect::NondeterministicApply);
+        let now_ms = self.clock_ms(config, Defect::NondeterministicApply);
         self.keys.commit(writes, now_ms, |key, from, to| self.leases.reattach(Attached::Key, key, from, to));
     }
 
     /// If the expired leases have very many keys, some are left to the next entries. A lease may always last longer.
-    fn expire_leases(&mut self, setting: &Setting) {
-        let now_ms = self.clock_ms(setting, Defect::TtlWallClock);
+    fn expire_leases(&mut self, config: &LocalConfig) {
+        let now_ms = self.clock_ms(config, Defect::TtlWallClock);
         let before = self.leases.attached_bytes;
-        while before - self.leases.attached_bytes < setting.options.max_lease_bytes
+        while before - self.leases.attached_bytes < config.options.max_lease_bytes
             && let Some(lease) = self.leases.expired(now_ms)
         {
-            self.end_lease(lease, setting);
+            self.end_lease(lease, config);
         }
     }
 
     /// Deletes a lease's keys, in as few revisions as the size limit allows, and releases its locks. Returns false for
     /// an unknown lease.
-    fn end_lease(&mut self, id: LeaseId, setting: &Setting) -> bool {
+    fn end_lease(&mut self, id: LeaseId, config: &LocalConfig) -> bool {
         if self.leases.remove(id).is_none() {
             return false;
         }
@@ -247,22 +245,22 @@ impl State {
         let (mut writes, mut bytes) = (Writes::new(), 0);
         for key in self.leases.names(Attached::Key, id) {
             let key_bytes = transaction::write_bytes(key.len(), 0);
-            if bytes + key_bytes > setting.options.max_transaction_bytes {
-                self.commit(std::mem::take(&mut writes), setting);
+            if bytes + key_bytes > config.options.max_transaction_bytes {
+                self.commit(std::mem::take(&mut writes), config);
                 bytes = 0;
             }
             bytes += key_bytes;
             writes.insert(key, None);
         }
-        self.commit(writes, setting);
+        self.commit(writes, config);
         true
     }
 
     /// Bounds the history and sweeps some compacted data.
-    fn compact_old(&mut self, setting: &Setting) {
-        let oldest = self.keys.revision().0.saturating_sub(setting.options.retained_revisions);
+    fn compact_old(&mut self, config: &LocalConfig) {
+        let oldest = self.keys.revision().0.saturating_sub(config.options.retained_revisions);
         self.keys.compact(Revision(oldest));
         self.keys.sweep(SWEEP_PER_ENTRY);
-        self.keys.bound_history(setting.options.max_history_bytes);
+        self.keys.bound_history(config.options.max_history_bytes);
     }
 }

@@ -62,13 +62,13 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let file = arguments.file.clone().unwrap_or(directory.canonicalize()?.join("shrunk.toml"));
     let picture = file.with_extension("svg");
     write_file(&file, config.to_campaign(&comment))?;
-    diagram::draw_failure(&config, &picture)?;
+    diagram::draw_violation(&config, &picture)?;
     eprintln!("{comment}\npicture {}\nrepeat  cargo xtask store sim {}", picture.display(), file.display());
     if arguments.json {
         print_json(&json!({
             "file": file,
             "picture": picture,
-            "failure": shrunk.failure,
+            "violation": shrunk.violation,
             "before": shrunk.before.to_json(),
             "after": shrunk.after.to_json(),
             "is_minimal": shrunk.is_minimal,

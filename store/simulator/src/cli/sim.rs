@@ -18,7 +18,7 @@ use labrys_nemesis::{FaultList, ScheduleWriter};
 use labrys_reports::summary::{self, Colour};
 use labrys_reports::{Inputs, RunDescription};
 use labrys_seed::Seed;
-use labrys_store_simulator::{Config, Options, Simulated, diagram, failure, simulate};
+use labrys_store_simulator::{Config, Options, Simulated, diagram, simulate, violation};
 use serde_json::json;
 
 use crate::{Outcome, exit_code, print_json};
@@ -157,11 +157,11 @@ fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome 
     if let Some(last) = runs.iter().position(|run| series.stops_at(run)) {
         runs.truncate(last + 1);
     }
-    let failures: Vec<&RunResult> = runs.iter().filter(|run| !run.is(Validity::Valid)).collect();
-    failures.iter().for_each(|run| eprintln!("seed {}: {run}", run.seed));
+    let not_valid: Vec<&RunResult> = runs.iter().filter(|run| !run.is(Validity::Valid)).collect();
+    not_valid.iter().for_each(|run| eprintln!("seed {}: {run}", run.seed));
     eprintln!(
         "{} of {} runs were valid, in {:.1?}",
-        runs.len() - failures.len(),
+        runs.len() - not_valid.len(),
         runs.len(),
         started.elapsed()
     );
@@ -171,7 +171,7 @@ fn run_series(options: &Options, first: Seed, arguments: &Arguments) -> Outcome 
         let checksums = runs.iter().filter_map(|run| checksums.get(&run.seed));
         let checksum = checksums.fold(0, |all, one| crc32c::crc32c_append(all, &one.to_le_bytes()));
         print_json(
-            &json!({ "validity": validity, "runs": runs.len(), "failures": failures, "histories_crc32c": checksum }),
+            &json!({ "validity": validity, "runs": runs.len(), "runs_not_valid": not_valid, "histories_crc32c": checksum }),
         )?;
     }
     Ok(exit_code(validity))
@@ -198,7 +198,7 @@ fn conclude(options: &Options, runs: &[RunResult]) -> Result<Validity> {
 
 fn result_of(config: &Config, simulated: &Simulated) -> RunResult {
     RunResult {
-        violates: failure::all(&simulated.verdict),
+        violates: violation::all(&simulated.verdict),
         ..RunResult::of_verdict(&config.test, &simulated.verdict)
     }
 }
@@ -230,7 +230,7 @@ fn record(config: &Config) -> Result<RunResult> {
     let has_failed = simulated.verdict.validity == Validity::Invalid;
     // The diagram needs a second simulation, which cannot finish after an interrupt.
     if has_failed && interrupt::received().is_none() {
-        diagram::trace_failure(config, &directory)?;
+        diagram::trace_violation(config, &directory)?;
         run.files.push(("Messages before the violation".to_owned(), "../messages.svg".to_owned()));
     }
     let inputs = Inputs { history: &simulated.history, verdict: &simulated.verdict, run: &run };

@@ -14,8 +14,8 @@ use labrys_workloads::generator::{Invocation, Thread};
 use serde::Serialize;
 
 use super::{ScenarioRun, ScriptLine};
-use crate::failure;
 use crate::run::{Ended, check_world, node_options};
+use crate::violation;
 use crate::world::{Event, ProcessFault, World, position};
 
 /// An executed step.
@@ -358,8 +358,8 @@ impl ScriptRunner {
         };
         let ScriptRunner { world, steps, intervals, .. } = self;
         let simulated = check_world(world, ended, budget)?;
-        let failures = failure::all(&simulated.verdict).into_iter();
-        let seen_by: BTreeSet<String> = failures.map(|failure| failure.id.checker).collect();
+        let violations = violation::all(&simulated.verdict).into_iter();
+        let seen_by: BTreeSet<String> = violations.map(|violation| violation.id.checker).collect();
         Ok(ScenarioRun { steps, intervals, simulated, seen_by: seen_by.into_iter().collect() })
     }
 }

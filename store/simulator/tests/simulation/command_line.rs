@@ -32,7 +32,7 @@ fn the_first_random_run_that_fails_is_recorded_replayed_and_shrunk() {
     let directory = directory.path();
     let series = "sim --test-count 50 --time-limit 5s --json --out runs --defect follower-acks-before-fsync";
     let report = run(directory, series).expect_code(INVALID).json();
-    assert_eq!(report["failures"].as_array().map(Vec::len), Some(1), "{report}");
+    assert_eq!(report["runs_not_valid"].as_array().map(Vec::len), Some(1), "{report}");
     let history = latest(directory, "history.jsonl");
     assert!(history.contains("durable-before-promised"), "what only an oracle saw must be in the history");
     run(directory, "sim runs/latest").expect_code(INVALID);
@@ -79,7 +79,7 @@ fn results_do_not_depend_on_the_number_of_jobs() {
     };
     let alone = report(1);
     assert_eq!(alone["runs"], 12);
-    assert!(alone["failures"].as_array().is_some_and(|failures| !failures.is_empty()), "{alone}");
+    assert!(alone["runs_not_valid"].as_array().is_some_and(|not_valid| !not_valid.is_empty()), "{alone}");
     assert_ne!(alone["histories_crc32c"], 0);
     assert_eq!(alone, report(4), "the results and the checksum of all histories must be equal");
 }

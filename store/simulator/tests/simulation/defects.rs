@@ -63,7 +63,7 @@ fn the_correct_store_is_valid_under_the_same_campaigns() {
             continue;
         }
         let result = search(file, 1, budget, false).expect("runs");
-        let false_positive = result.found.map(|(config, failure)| (config.test.seed, failure));
+        let false_positive = result.found.map(|(config, violation)| (config.test.seed, violation));
         assert_eq!((false_positive, result.runs), (None, 4), "{}", file.name());
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use labrys_checker::verdict::Validity;
 use labrys_seed::Seed;
-use labrys_store_simulator::{Options, failure, simulate};
+use labrys_store_simulator::{Options, simulate, violation};
 
 /// Maximum number of faults in a schedule.
 const MAX_FAULTS: usize = 12;
@@ -39,8 +39,11 @@ fn every_schedule_violates_its_named_property_only_with_its_defect() {
         assert!((1..=MAX_FAULTS).contains(&steps), "{name}: {steps} steps");
         assert!(text.starts_with("# "), "{name} does not start with a comment that explains it");
         let defective = simulate(&config).expect(name);
-        let failures = failure::all(&defective.verdict);
-        assert!(failures.iter().any(|failure| failure.id.checker == violates), "{name}: {failures:?}");
+        let violations = violation::all(&defective.verdict);
+        assert!(
+            violations.iter().any(|violation| violation.id.checker == violates),
+            "{name}: {violations:?}"
+        );
         let mut correct = config;
         correct.test.defect.clear();
         let correct = simulate(&correct).expect(name);

@@ -6,7 +6,7 @@ use labrys_campaign::shrink::{Limits, Shrunk};
 use labrys_seed::Seed;
 use labrys_store_simulator::defects::{DefectFile, seed_of};
 use labrys_store_simulator::shrink::shrink;
-use labrys_store_simulator::{Config, Options, failure, simulate};
+use labrys_store_simulator::{Config, Options, simulate, violation};
 
 fn campaign(defect: &str, run: u64, is_defective: bool) -> Config {
     let file = DefectFile::of(defect).expect("a defect");
@@ -28,12 +28,15 @@ fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run(
     assert!(after.operations < before.operations && after.duration < before.duration);
     assert!(shrunk.runs <= 80);
     let here = simulate(&config).expect("a run");
-    assert_eq!(failure::first(&here.verdict, Some(&shrunk.failure.id.checker)), Some(shrunk.failure.clone()));
+    assert_eq!(
+        violation::first(&here.verdict, Some(&shrunk.violation.id.checker)),
+        Some(shrunk.violation.clone())
+    );
     let text = config.to_campaign("");
     let options = Options::parse(&text, Path::new("shrunk.toml")).expect("what was written is read");
     let read = options.resolve(Seed(0)).expect("a configuration");
     assert_eq!(read, config, "{text}");
-    assert_eq!(read.simulation.violates, Some(shrunk.failure.id.checker));
+    assert_eq!(read.simulation.violates, Some(shrunk.violation.id.checker));
     assert_eq!(simulate(&read).expect("a run").history.events(), here.history.events(), "{text}");
 }
 

@@ -1,8 +1,8 @@
 //! End-to-end tests of leases, sessions, watches and transactions: a few short runs of the correct store and of each defect.
 
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
-use labrys_store_simulator::failure;
 use labrys_store_simulator::simulate;
+use labrys_store_simulator::violation;
 
 use crate::config;
 
@@ -29,10 +29,14 @@ fn leases_expire_consistently_unless_nodes_use_their_own_clocks() {
     for seed in 1..=3 {
         let options = "time-limit = \"10s\"\nnemesis = [\"none\"]";
         let verdict = run("lease", options, seed);
-        assert_eq!((verdict.validity, failure::all(&verdict)), (Validity::Valid, Vec::new()), "seed {seed}");
+        assert_eq!(
+            (verdict.validity, violation::all(&verdict)),
+            (Validity::Valid, Vec::new()),
+            "seed {seed}"
+        );
         let defective = run("lease", &format!("{options}\ndefect = [\"ttl-wall-clock\"]"), seed);
-        let failure = failure::first(&defective, Some("state-machine-safety"));
-        assert!(failure.is_some(), "seed {seed}: {:?}", defective.checks);
+        let violation = violation::first(&defective, Some("state-machine-safety"));
+        assert!(violation.is_some(), "seed {seed}: {:?}", defective.checks);
     }
 }
 
@@ -43,10 +47,14 @@ fn sessions_expire_consistently_unless_nodes_use_their_own_clocks() {
     let options = "time-limit = \"60s\"\nnemesis = [\"pause\"]\nnemesis-interval = \"1s\"\noperation-timeout = \"300ms\"\nrate = 50.0";
     for seed in 1..=3 {
         let verdict = run("register", options, seed);
-        assert_eq!((verdict.validity, failure::all(&verdict)), (Validity::Valid, Vec::new()), "seed {seed}");
+        assert_eq!(
+            (verdict.validity, violation::all(&verdict)),
+            (Validity::Valid, Vec::new()),
+            "seed {seed}"
+        );
     }
     let defective = format!("{options}\ndefect = [\"dedup-expiry-clock\"]");
-    let fails = |seed| failure::first(&run("register", &defective, seed), Some("state-machine-safety"));
+    let fails = |seed| violation::first(&run("register", &defective, seed), Some("state-machine-safety"));
     assert!(holds_for_any_seed(|seed| fails(seed).is_some()));
 }
 

@@ -21,17 +21,17 @@ pub fn perform(file: &DefectFile, trial: Trial, arguments: &Arguments) -> anyhow
     let simulated_s = searched.simulated.as_secs_f64();
     let result = RunResult { seed: trial.seed, validity: Some(Validity::Valid), ..RunResult::default() };
     let mut outcome = Outcome { trial, result, runs: searched.runs, simulated_s, shrunk: None };
-    let Some((config, failure)) = &searched.found else { return Ok(outcome) };
+    let Some((config, violation)) = &searched.found else { return Ok(outcome) };
     outcome.result.validity = Some(Validity::Invalid);
     outcome.result.seed = config.test.seed.0;
-    outcome.result.violates = vec![failure.clone()];
+    outcome.result.violates = vec![violation.clone()];
     outcome.result.detected_after_s = Some(simulated_s);
-    outcome.result.detected_by = Some(failure.id.checker.clone());
+    outcome.result.detected_by = Some(violation.id.checker.clone());
     // Shrinking one run per defect is enough.
     if trial.is_defective
         && trial.seed == arguments.first_seed
         && let Some((config, shrunk)) =
-            shrink(config, Some(&failure.id.checker), Limits::default(), &mut |_, _| ())?
+            shrink(config, Some(&violation.id.checker), Limits::default(), &mut |_, _| ())?
     {
         let size = shrunk.after;
         outcome.shrunk = Some(format!("{}, {}, {}", size.faults, size.nodes, size.operations));

@@ -46,7 +46,7 @@ struct Outcome {
 }
 
 /// Searches, and asserts that the order found is legal. A step of the model takes [`STEP`] on a clock that nothing else advances.
-fn solved(history: &[Timed], algorithm: Algorithm, most_steps: u32) -> Outcome {
+fn solved(history: &[Timed], algorithm: Algorithm, max_steps: u32) -> Outcome {
     let interval = |(position, timed): (u64, &Timed)| Interval {
         call: Call(history.iter().position(|first| first.op == timed.op).unwrap() as u32),
         operation: position,
@@ -56,7 +56,7 @@ fn solved(history: &[Timed], algorithm: Algorithm, most_steps: u32) -> Outcome {
     let intervals: Vec<Interval<Call>> = (0..).zip(history).map(interval).collect();
     let machine = Counting { history, steps: AtomicU32::new(0) };
     let clock = || STEP * machine.steps.load(Ordering::Relaxed);
-    let meter = Meter::new(Budget::unlimited().with_time_limit(&clock, STEP * most_steps));
+    let meter = Meter::new(Budget::unlimited().with_time_limit(&clock, STEP * max_steps));
     let problem = Problem::new(&machine, &intervals, &meter).unwrap();
     let assert_legal = |order: &[u32]| {
         let next = |state: Vec<i64>, &position: &u32| step(&state, &history[position as usize].op);

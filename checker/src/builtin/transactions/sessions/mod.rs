@@ -44,7 +44,7 @@ pub struct Sessions {
 
 /// The status of each guarantee.
 #[derive(Default)]
-struct Findings {
+struct Results {
     holding: Vec<Guarantee>,
     /// The violated guarantees, each with its evidence.
     violated: Vec<(Guarantee, Evidence)>,
@@ -67,14 +67,14 @@ impl Sessions {
 
     /// Decides every guarantee, except that sequential consistency, which needs a search, is decided only if it is the required
     /// one.
-    fn decide(&self, calls: &Calls<'_>, accesses: &Accesses, meter: &Meter<'_>) -> Findings {
-        let mut findings = Findings::default();
+    fn decide(&self, calls: &Calls<'_>, accesses: &Accesses, meter: &Meter<'_>) -> Results {
+        let mut results = Results::default();
         // Try causal convergence first: it implies all other guarantees that need no search.
         let all = [Guarantee::CausalConvergence].into_iter().chain(Guarantee::ALL);
         for guarantee in
             all.filter(|guarantee| *guarantee != Guarantee::Sequential || *guarantee == self.guarantee)
         {
-            if findings.is_known(guarantee) {
+            if results.is_known(guarantee) {
                 continue;
             }
             let decided = match guarantee {
@@ -87,12 +87,12 @@ impl Sessions {
                 }),
             };
             match decided {
-                Ok(None) => findings.holding.push(guarantee),
-                Ok(Some(evidence)) => findings.violated.push((guarantee, evidence)),
-                Err(exhausted) => findings.undecided.push((guarantee, exhausted)),
+                Ok(None) => results.holding.push(guarantee),
+                Ok(Some(evidence)) => results.violated.push((guarantee, evidence)),
+                Err(exhausted) => results.undecided.push((guarantee, exhausted)),
             }
         }
-        findings
+        results
     }
 }
 
@@ -128,7 +128,7 @@ fn sequential_violation(
     Ok((!exists).then(|| Evidence::broken(Anomaly::NoValidOrder, what.to_owned(), Vec::new())))
 }
 
-impl Findings {
+impl Results {
     /// Returns whether a guarantee was tried already, or follows from the result for another.
     fn is_known(&self, guarantee: Guarantee) -> bool {
         self.holding.iter().any(|holding| holding.implies(guarantee))
@@ -204,7 +204,7 @@ impl Checker for Sessions {
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let calls = Calls::read(self.model, &self.initial, history.operations())?;
         let accesses = calls.accesses();
-        let findings = match calls.unwritten.as_slice() {
+        let results = match calls.unwritten.as_slice() {
             [] => self.decide(&calls, &accesses, &Meter::new(context.budget)),
             unwritten => {
                 let shown = unwritten.iter().take(UNWRITTEN_SHOWN).map(|operation| calls.index(*operation));
@@ -213,9 +213,9 @@ impl Checker for Sessions {
                 let evidence = Evidence::broken(Anomaly::UnwrittenValue, what, shown.collect());
                 let weakest = [Guarantee::MonotonicReads, Guarantee::ReadYourWrites];
                 let violated = weakest.map(|guarantee| (guarantee, evidence.clone()));
-                Findings { violated: violated.into(), ..Findings::default() }
+                Results { violated: violated.into(), ..Results::default() }
             }
         };
-        Ok(findings.verdict(self.guarantee, accesses.any_read_saw_a_write()))
+        Ok(results.verdict(self.guarantee, accesses.any_read_saw_a_write()))
     }
 }

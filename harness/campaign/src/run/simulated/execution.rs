@@ -84,7 +84,7 @@ impl Execution {
             hidden: Vec::new(),
             here: Some(here.clone()),
             moved: environment::moved(system)?,
-            caches: if config.is_lone_command() { environment::caches(&here) } else { BTreeMap::new() },
+            caches: if config.is_standalone_command() { environment::caches(&here) } else { BTreeMap::new() },
             online_checker: None,
             stalls: None,
             busy_loops: None,

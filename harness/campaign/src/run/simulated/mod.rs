@@ -10,9 +10,9 @@ mod steps;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use labrys_checker::failure::{Failure, FailureId};
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_harness::config::{RecordedFailure, Sweep, TestConfig};
+use labrys_checker::violation::{Violation, ViolationId};
+use labrys_harness::config::{RecordedViolation, Sweep, TestConfig};
 use labrys_harness::error::{Error, ErrorKind};
 use labrys_harness::faults::{note_of_kept, planned};
 use labrys_harness::run_directory::RunDirectory;
@@ -61,14 +61,18 @@ pub(super) fn perform(
     labrys_harness::reached::move_records(directory.path(), &config.out);
     let outcome = runner::check_later(config, system, directory, recorded)?;
     let result = RunResult::of_verdict(config, &outcome.verdict);
-    let awaits_others = if request.options.failure.is_some() {
+    let awaits_others = if request.options.violation.is_some() {
         await_other_runs(directory, &result, FIXED, "not shown to be fixed: only the replay has passed")?
     } else {
         config.sweep == Sweep::WHOLE
             && await_other_runs(directory, &result, SWEEP, "the sweep's points were only listed, not tried")?
     };
     harness::tell_notes_and_warnings(&outcome);
-    if request.is_one_of_many && config.is_lone_command() && result.is(Validity::Valid) && !awaits_others {
+    if request.is_one_of_many
+        && config.is_standalone_command()
+        && result.is(Validity::Valid)
+        && !awaits_others
+    {
         return Ok(Some(result));
     }
     let run = Checked { request, config, system, first, summary, verdict: outcome.verdict, awaits_others };
@@ -122,9 +126,9 @@ fn outcome_of(
     config: &TestConfig,
     system: &System,
     recorded: runner::Recorded,
-) -> Result<(Validity, Vec<FailureId>)> {
+) -> Result<(Validity, Vec<ViolationId>)> {
     let verdict = runner::check_later(config, system, &execution.directory, recorded)?.verdict;
-    Ok((verdict.validity, Failure::all(&verdict).into_iter().map(|failure| failure.id).collect()))
+    Ok((verdict.validity, Violation::all(&verdict).into_iter().map(|violation| violation.id).collect()))
 }
 
 /// Returns whether the run looks for new violations, rather than reproducing one for a replay or for
@@ -177,12 +181,12 @@ struct Checked<'a> {
 impl Checked<'_> {
     /// Reports, records and, if needed, repeats the checked run. If `story` is set, always records the story
     /// of that violation.
-    fn finish(&self, story: Option<&FailureId>) -> Result<()> {
+    fn finish(&self, story: Option<&ViolationId>) -> Result<()> {
         if let Purpose::Determinism = self.request.purpose {
             return self.repeat(Probes::default()).map(drop).context("two runs of one seed differ");
         }
         let validity = self.verdict.validity;
-        unless_invalid(validity, self.keep_failure(), &tell)?;
+        unless_invalid(validity, self.keep_violation(), &tell)?;
         unless_invalid(validity, self.announce(), &tell)?;
         // An interrupted run cannot be replayed, because the seed does not determine when the signal came.
         if interrupt::received().is_some() {
@@ -192,9 +196,9 @@ impl Checked<'_> {
     }
 
     /// Returns the violation that has stopped the run, or else the first that is not known, or else the first.
-    fn violation(&self) -> Option<Failure> {
+    fn violation(&self) -> Option<Violation> {
         let stopped_by = self.first.online_checker.stopped_by();
-        Failure::all(&self.verdict)
+        Violation::all(&self.verdict)
             .into_iter()
             .min_by_key(|it| (Some(&it.id) != stopped_by.as_ref(), self.request.is_known(&it.id)))
     }
@@ -208,21 +212,24 @@ impl Checked<'_> {
         {
             return Ok(());
         }
-        tell(Message::Failure(format!("found a violation. {}", violation.message)));
+        tell(Message::Violation(format!("found a violation. {}", violation.message)));
         if let Some(after) =
             second_opinion::violation_before_faults(&self.first.directory.read_history()?, &self.verdict)
         {
-            tell(Message::Failure(second_opinion::ask(&self.first, self.config, after)));
+            tell(Message::Violation(second_opinion::ask(&self.first, self.config, after)));
         }
         Ok(())
     }
 
     /// If the run has a violation, saves what is needed to verify a fix. Its `test.toml` is then a regression
     /// test, wherever it is copied to.
-    fn keep_failure(&self) -> Result<()> {
+    fn keep_violation(&self) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
         let Some(violation) = self.violation() else { return Ok(()) };
-        write_file(&directory.config(), RecordedFailure::of(&violation.id).added_to(&self.config.to_toml()))?;
+        write_file(
+            &directory.config(),
+            RecordedViolation::of(&violation.id).added_to(&self.config.to_toml()),
+        )?;
         if self.request.experiment().is_some() {
             return Ok(());
         }
@@ -232,7 +239,7 @@ impl Checked<'_> {
 
     /// Writes the run's recording. If the run must be repeated, or the story of a violation is `wanted`,
     /// repeats it.
-    fn record(&self, wanted: Option<&FailureId>) -> Result<()> {
+    fn record(&self, wanted: Option<&ViolationId>) -> Result<()> {
         let Execution { supervision, directory, .. } = &self.first;
         let mut recording = Recording::of(
             self.request,

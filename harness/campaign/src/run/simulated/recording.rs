@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use labrys_checker::failure::FailureId;
+use labrys_checker::violation::ViolationId;
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_sanitize::secrets;
@@ -28,7 +28,7 @@ pub struct Recording {
     pub(super) stalls: BTreeMap<u64, Stall>,
     pub(super) busy_loops: Option<BTreeMap<String, BusyLoop>>,
     /// The violation after which the run was stopped, if it was.
-    pub(crate) stopped_by: Option<FailureId>,
+    pub(crate) stopped_by: Option<ViolationId>,
     /// Number of times that the run asked whether to stop.
     pub(super) questions: u32,
     /// Checksum of the options, excluding file locations.
@@ -249,7 +249,7 @@ fn checksum(supervision: &Config, path: &Path) -> Option<u32> {
 /// Returns a checksum of the options, without those that say where files are.
 fn options_crc32c(mut options: TestOptions) -> u32 {
     options.out = None;
-    options.failure = None;
+    options.violation = None;
     options
         .file_names()
         .filter(|name| !labrys_catalog::is_built_in(name) && Path::new(name).exists())

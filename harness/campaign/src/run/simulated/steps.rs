@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_checker::failure::slug;
+use labrys_checker::violation::slug;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_reports::story::{Access, CLIENTS, StepKind, StoryStep, Subject};
 use labrys_sanitize::secrets;

@@ -58,7 +58,7 @@ impl Cluster {
                     if leaves_data {
                         let why =
                             format!("{why}. Let it print the data that the clients write, or remove it");
-                        found.push(Observation::finding(CHECK, Validity::Unknown, &why));
+                        found.push(Observation::check_result(CHECK, Validity::Unknown, &why));
                     } else {
                         // This is normal if the workload removes its data, as with queues and leases.
                         warnings.push(why.to_owned());
@@ -71,7 +71,9 @@ impl Cluster {
                         digest,
                     }))
                 }
-                Err(why) => found.push(Observation::finding(CHECK, Validity::Unknown, &secrets::mask(&why))),
+                Err(why) => {
+                    found.push(Observation::check_result(CHECK, Validity::Unknown, &secrets::mask(&why)))
+                }
             }
         }
         Ok(found)

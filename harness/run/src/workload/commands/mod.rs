@@ -63,7 +63,7 @@ impl Commands {
         // Run on a node, because the simulator stalls only the threads of nodes.
         let node = is_alone.then_some(0);
         if is_alone && config.capabilities().replays {
-            request(&Request::SlowFromTheStart)?;
+            request(&Request::StandaloneCommand)?;
             // Let virtual time pass: the longer no thread has reached a code location, the likelier the
             // simulator is to stall there.
             std::thread::sleep(Duration::from_secs(1));

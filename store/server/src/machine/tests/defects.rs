@@ -55,7 +55,7 @@ fn dedup_expiry_clock_makes_replicas_forget_sessions_at_different_times() {
 
 /// Advances the second replica's clock, but not the log time.
 fn let_own_clocks_drift(driver: &mut Driver) {
-    let proposed_here = driver.machine.setting.context.proposed_here;
+    let proposed_here = driver.machine.config.context.proposed_here;
     let clock_ms = if proposed_here { 0 } else { 100 };
     driver.machine.set_local_context(LocalContext { clock_ms, proposed_here });
 }

@@ -16,7 +16,7 @@ const CASES_SHOWN: usize = 10;
 
 /// The results of an isolation check.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct Results {
     /// Sorted by severity.
     cases: Vec<(Phenomenon, Cases)>,
     /// Evidence from the exact check (`decider`) that the requested level is violated, although no named anomaly shows it.
@@ -42,7 +42,7 @@ struct Cases {
     shown: Vec<IsolationAnomaly>,
 }
 
-impl Findings {
+impl Results {
     /// Records an instance of `anomaly`. `case` returns its transactions, and a description that calls them T1, T2 and
     /// so on.
     pub fn add(
@@ -185,7 +185,11 @@ impl Findings {
         }
         let left = match left.as_slice() {
             [] => String::new(),
-            names => format!(" The history may still satisfy {}.", names.join(" or ")),
+            names => format!(
+                " Among the levels below {}, this does not rule out {}.",
+                level.name(),
+                names.join(" or ")
+            ),
         };
         let what =
             self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));

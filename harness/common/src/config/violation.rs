@@ -1,13 +1,13 @@
-//! [`RecordedFailure`]: what a campaign file says about the violation that it once reproduced.
+//! [`RecordedViolation`]: what a campaign file says about the violation that it once reproduced.
 
-use labrys_checker::failure::FailureId;
+use labrys_checker::violation::ViolationId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A violation in a simulated run, and how often its faults caused it with other seeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct RecordedFailure {
+pub struct RecordedViolation {
     /// The checker that reported it.
     pub checker: String,
     /// Which crash or broken invariant it was, if it was one.
@@ -18,20 +18,20 @@ pub struct RecordedFailure {
     pub runs: u64,
 }
 
-impl RecordedFailure {
+impl RecordedViolation {
     /// Returns a violation whose rate has not been measured.
-    pub fn of(id: &FailureId) -> RecordedFailure {
-        RecordedFailure { checker: id.checker.clone(), name: id.name.clone(), failed: 0, runs: 0 }
+    pub fn of(id: &ViolationId) -> RecordedViolation {
+        RecordedViolation { checker: id.checker.clone(), name: id.name.clone(), failed: 0, runs: 0 }
     }
 
-    /// Returns whether `id` is [alike](FailureId::is_alike).
-    pub fn is_alike(&self, id: &FailureId) -> bool {
-        id.is_alike(&FailureId { name: self.name.clone(), ..FailureId::of_checker(&self.checker) })
+    /// Returns whether `id` is [alike](ViolationId::is_alike).
+    pub fn is_alike(&self, id: &ViolationId) -> bool {
+        id.is_alike(&ViolationId { name: self.name.clone(), ..ViolationId::of_checker(&self.checker) })
     }
 
     /// Returns the text of a `campaign` file with this violation as its first line.
     pub fn added_to(&self, campaign: &str) -> String {
         let value = toml::Value::try_from(self).expect("the counts are from TOML, or small");
-        format!("failure = {value}\n{campaign}")
+        format!("violation = {value}\n{campaign}")
     }
 }
