@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_stream::{Stream, StreamExt};
 use tonic::transport::server::Connected;
-use tonic::{Request, Status};
+use tonic::{Extensions, Request, Status};
 use tracing::debug;
 
 use crate::security::Security;
@@ -54,9 +54,20 @@ pub struct Usage {
     last_used: AtomicU64,
     /// Logical clock shared by all connections.
     clock: Arc<AtomicU64>,
+    /// Dropping it closes the connection.
+    keep_open: Mutex<Option<oneshot::Sender<()>>>,
 }
 
 impl Usage {
+    /// Returns that of the connection on which a request has come.
+    pub fn of(extensions: &Extensions) -> Arc<Usage> {
+        Arc::clone(extensions.get().expect("each connection is from a `Listener`"))
+    }
+
+    pub fn close(&self) {
+        self.keep_open.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+
     /// Marks the connection as just used, and promotes it to at least `class`.
     pub fn record(&self, class: Class) {
         self.class.fetch_max(class as u8, Ordering::Relaxed);
@@ -73,15 +84,9 @@ pub fn admit_client(security: &Security, call: Request<()>) -> Result<Request<()
     Ok(call)
 }
 
-struct Entry {
-    usage: Arc<Usage>,
-    /// Dropping it closes the connection.
-    _keep_open: oneshot::Sender<()>,
-}
-
 /// The inbound connections of all listeners of a node.
 pub struct Connections {
-    open: Mutex<BTreeMap<u64, Entry>>,
+    open: Mutex<BTreeMap<u64, Arc<Usage>>>,
     permits: Arc<Semaphore>,
     clock: Arc<AtomicU64>,
 }
@@ -92,7 +97,7 @@ impl Connections {
         Arc::new(Connections { open: Mutex::default(), permits, clock: Arc::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Usage>>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -107,9 +112,10 @@ impl Connections {
         };
         let id = self.clock.fetch_add(1, Ordering::Relaxed);
         let (class, clock) = (AtomicU8::new(Class::Anonymous as u8), Arc::clone(&self.clock));
-        let usage = Arc::new(Usage { class, last_used: AtomicU64::new(id), clock });
         let (keep_open, evicted) = oneshot::channel();
-        self.lock().insert(id, Entry { usage: Arc::clone(&usage), _keep_open: keep_open });
+        let keep_open = Mutex::new(Some(keep_open));
+        let usage = Arc::new(Usage { class, last_used: AtomicU64::new(id), clock, keep_open });
+        self.lock().insert(id, Arc::clone(&usage));
         Connection { stream, id, usage, evicted, connections: Arc::clone(self), _permit: permit }
     }
 
@@ -117,15 +123,17 @@ impl Connections {
         let mut open = self.lock();
         // Indexed by class: its size, and the last use and id of its least recently used connection.
         let mut classes = [(0_usize, (u64::MAX, u64::MAX)); 3];
-        for (id, Entry { usage, .. }) in open.iter() {
+        for (id, usage) in open.iter() {
             let (size, oldest) = &mut classes[usize::from(usage.class.load(Ordering::Relaxed))];
             *size += 1;
             *oldest = (*oldest).min((usage.last_used.load(Ordering::Relaxed), *id));
         }
         // `max_by_key` returns the last maximum, so on a tie the less privileged class loses a connection.
-        if let Some((_, (_, id))) = classes.iter().rev().max_by_key(|(size, _)| *size) {
+        if let Some((_, (_, id))) = classes.iter().rev().max_by_key(|(size, _)| *size)
+            && let Some(usage) = open.remove(id)
+        {
             debug!("connection limit reached; evicting a connection");
-            open.remove(id);
+            usage.close();
         }
     }
 }
@@ -188,7 +196,7 @@ impl Connection {
     /// Returns the socket unless the connection was evicted. Registers the task to be woken by an eviction.
     fn socket(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.evicted.is_terminated() || Pin::new(&mut self.evicted).poll(context).is_ready() {
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "evicted at the connection limit"));
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "evicted at a limit of the node"));
         }
         Ok(Pin::new(&mut self.stream))
     }
@@ -274,7 +282,7 @@ mod tests {
             let mut flooding = Vec::new();
             for _ in 0..20 {
                 if matches!(flood, Class::Client) {
-                    listener.connections.lock()[&client.0].usage.record(Class::Client);
+                    listener.connections.lock()[&client.0].record(Class::Client);
                 }
                 flooding.push(open(&listener, flood).await);
             }

@@ -2,23 +2,39 @@
 //!
 //! A request of a few bytes can read megabytes, and its client may never take them. So whoever holds a large
 //! reply also holds a [`Reservation`]: first the queues, then the handler, and at last the connection. While
-//! the memory is full, new large replies are replaced with errors. Small ones always pass.
+//! the memory is full, new large replies are replaced with errors, and watches wait. A client that does not
+//! take its replies then loses its connection.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use tokio::sync::oneshot;
 use tonic::body::Body;
+use tonic::codegen::http::{Request, Response};
+use tonic::service::Routes;
+use tower::Service;
 
+use super::connections::Usage;
 use crate::client::logic::Reply;
 use crate::client::{AttemptError, Success};
+use crate::machine::{Done, Found, Reading, StepResult, Written};
 
 /// Twice the largest range that etcd's API returns.
 const MAX_BYTES: usize = 128 * 1024 * 1024;
 /// Up to this size, a reply is no larger than the buffer that tonic gives each call anyway.
 const SMALL_BYTES: usize = 8 * 1024;
+
+/// About what a decoded key and its record take, beyond their encoding.
+pub const ITEM_BYTES: usize = 192;
+/// How long a client may take for a reply while memory is scarce. That asks for 7 MB/s at most.
+const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The bytes that one node has reserved.
 #[derive(Clone, Default)]
@@ -28,6 +44,27 @@ pub struct ReplyMemory(Arc<AtomicUsize>);
 pub struct Reservation {
     memory: ReplyMemory,
     bytes: usize,
+    /// Dropping it ends the timer of [`Reservation::for_connection`].
+    timer: Option<oneshot::Sender<()>>,
+}
+
+impl Reservation {
+    /// Closes `connection` if this reservation lasts long while memory is scarce.
+    pub fn for_connection(mut self, connection: &Arc<Usage>) -> Reservation {
+        if self.bytes > SMALL_BYTES {
+            let (timer, mut released) = oneshot::channel();
+            self.timer = Some(timer);
+            let (memory, connection) = (self.memory.clone(), Arc::clone(connection));
+            tokio::spawn(async move {
+                while tokio::time::timeout(PATIENCE, &mut released).await.is_err() {
+                    if !memory.has_room_for(MAX_BYTES * 3 / 4) {
+                        return connection.close();
+                    }
+                }
+            });
+        }
+        self
+    }
 }
 
 impl Drop for Reservation {
@@ -40,13 +77,16 @@ impl ReplyMemory {
     /// Reserves memory for data that has been admitted before, so it cannot fail.
     pub fn hold(&self, bytes: usize) -> Reservation {
         self.0.fetch_add(bytes, Ordering::Relaxed);
-        Reservation { memory: self.clone(), bytes }
+        Reservation { memory: self.clone(), bytes, timer: None }
     }
 
     /// Reserves memory for a new reply, unless it is large and does not fit.
     pub fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        let fits = bytes <= SMALL_BYTES || self.0.load(Ordering::Relaxed) + bytes <= MAX_BYTES;
-        fits.then(|| self.hold(bytes))
+        self.has_room_for(bytes).then(|| self.hold(bytes))
+    }
+
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        bytes <= SMALL_BYTES || self.0.load(Ordering::Relaxed) + bytes <= MAX_BYTES
     }
 
     /// Reserves memory for `reply`, or replaces it with an error. That of a write is indefinite.
@@ -57,21 +97,65 @@ impl ReplyMemory {
             Reply::NotLeader { .. } | Reply::Failed { .. } => return None,
         };
         let bytes = postcard::experimental::serialized_size(reply).expect("a reply can be encoded");
-        let reservation = self.reserve(bytes);
+        let reservation = self.reserve(bytes + ITEM_BYTES * items_in(reply));
         if reservation.is_none() {
             *reply = Reply::failed(error, "too many large replies are waiting for their clients");
         }
         reservation
     }
 
-    /// Encodes the reply that a handler has just returned, and counts it until the connection has written it.
-    pub fn hold_until_sent(&self, mut body: Body) -> Body {
-        // A stream has nothing ready yet. It produces its messages only as fast as its client takes them.
-        let Some(first) = body.frame().now_or_never() else { return body };
-        let count = |data: Bytes| Bytes::from_owner(Counted { _reservation: self.hold(data.len()), data });
-        let Some(first) = first else { return Body::empty() };
-        let first = first.map(|frame| frame.map_data(count));
-        Body::new(StreamBody::new(stream::iter([first]).chain(BodyStream::new(body))))
+    /// Counts each encoded message of a response until the connection has written it.
+    fn hold_until_sent(self, body: Body, connection: Arc<Usage>) -> Body {
+        let count = move |data: Bytes| {
+            Bytes::from_owner(Counted {
+                _reservation: self.hold(data.len()).for_connection(&connection),
+                data,
+            })
+        };
+        let mut body = body.map_frame(move |frame| frame.map_data(&count));
+        // Nothing counts the reply that a handler has just returned, so it is encoded at once.
+        match body.frame().now_or_never() {
+            Some(Some(first)) => {
+                Body::new(StreamBody::new(stream::iter([first]).chain(BodyStream::new(body))))
+            }
+            Some(None) => Body::empty(),
+            None => Body::new(body),
+        }
+    }
+}
+
+fn items_in(reply: &Reply) -> usize {
+    let of_step = |step: &StepResult| if let StepResult::Range(range) = step { range.items.len() } else { 1 };
+    match reply {
+        Reply::Ok(Success::Read(Reading { found: Found::Range(range), .. })) => range.items.len(),
+        Reply::Ok(Success::Written(Written { done: Done::Step(step), .. })) => of_step(step),
+        Reply::Ok(Success::Written(Written { done: Done::Transaction { results, .. }, .. })) => {
+            results.iter().map(of_step).sum()
+        }
+        _ => 1,
+    }
+}
+
+/// Serves `routes`, and counts their responses in `memory`.
+#[derive(Clone)]
+pub struct CountReplies {
+    pub routes: Routes,
+    pub memory: ReplyMemory,
+}
+
+impl Service<Request<Body>> for CountReplies {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Service::<Request<Body>>::poll_ready(&mut self.routes, context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let (memory, connection) = (self.memory.clone(), Usage::of(request.extensions()));
+        let response = self.routes.call(request);
+        Box::pin(async move { Ok(response.await?.map(|body| memory.hold_until_sent(body, connection))) })
     }
 }
 

@@ -94,12 +94,11 @@ impl Services {
 
     /// Streams changes until the watcher disconnects, the node stops, or the next revision is compacted.
     async fn send_changes(
-        &self,
+        mut feed: Feed,
         request: WatchRequest,
         room: OwnedSemaphorePermit,
         sender: &mpsc::Sender<Result<WatchReply, Status>>,
     ) -> Option<()> {
-        let mut feed = Feed::new(self.handle.clone());
         feed.add(0, request.range, request.from, false, room).await?;
         let mut reported = None;
         loop {
@@ -118,6 +117,8 @@ impl Services {
             };
             reported = Some(batch.through);
             sender.send(Ok(WatchReply::Changes(batch))).await.ok()?;
+            // See `Feed::next`.
+            sender.reserve().await.ok()?;
         }
     }
 }
@@ -145,8 +146,8 @@ impl Node for Services {
             self.handle.sleepers().reserve(&request.get_ref().range).map_err(Status::resource_exhausted)?;
         // At most one batch is buffered while the previous one is sent.
         let (sender, replies) = mpsc::channel(1);
-        let services = self.clone();
-        tokio::spawn(async move { services.send_changes(request.into_inner(), room, &sender).await });
+        let feed = Feed::new(self.handle.clone(), Usage::of(request.extensions()));
+        tokio::spawn(async move { Self::send_changes(feed, request.into_inner(), room, &sender).await });
         Ok(Response::new(ReceiverStream::new(replies)))
     }
 

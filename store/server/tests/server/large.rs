@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use labrys_store::api::etcd::services::k_v_client::KVClient;
-use labrys_store::api::etcd::{RangeRequest, RequestOp, TxnRequest};
+use labrys_store::api::etcd::services::watch_client::WatchClient;
+use labrys_store::api::etcd::{RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest};
 use labrys_store::client::{ClientOptions, StoreClient};
 use labrys_store::machine::{Done, Operation, Step, Transaction};
 use prost::Message as _;
@@ -93,27 +94,34 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
         client(&address).put("large", vec![7; 1 << 20], TIMEOUT).await.unwrap();
         let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
         // Without a window it receives no data, only errors.
-        let stalled = KVClient::new(endpoint.initial_stream_window_size(0).connect().await.unwrap());
+        let channel = endpoint.initial_stream_window_size(0).connect().await.unwrap();
+        let stalled = KVClient::new(channel.clone());
         let mut calls = tokio::task::JoinSet::new();
         for _ in 0..256 {
             let (mut reader, mut writer, get, txn) =
                 (stalled.clone(), stalled.clone(), get.clone(), txn.clone());
-            calls.spawn(async move {
-                assert_eq!(reader.range(get).await.unwrap_err().code(), Code::ResourceExhausted)
-            });
-            calls.spawn(
-                async move { assert_eq!(writer.txn(txn).await.unwrap_err().code(), Code::Unavailable) },
-            );
+            calls
+                .spawn(async move { (reader.range(get).await.unwrap_err().code(), Code::ResourceExhausted) });
+            calls.spawn(async move { (writer.txn(txn).await.unwrap_err().code(), Code::Unavailable) });
         }
         // A reply is not counted while it is being encoded, so somewhat more than 128 may be admitted.
         for _ in 0..512 - 160 {
-            tokio::time::timeout(TIMEOUT, calls.join_next()).await.unwrap().unwrap().unwrap();
+            let (code, expected) = calls.join_next().await.unwrap().unwrap();
+            assert_eq!(code, expected);
+        }
+        let create =
+            WatchCreateRequest { key: "large".into(), start_revision: 1, ..WatchCreateRequest::default() };
+        let request = WatchRequest { create: Some(create), ..WatchRequest::default() };
+        let mut watches = Vec::new();
+        for _ in 0..256 {
+            watches.push(
+                WatchClient::new(channel.clone()).watch(tokio_stream::once(request.clone())).await.unwrap(),
+            );
         }
         client(&address).put("small", "1", TIMEOUT).await.unwrap();
+        // This succeeds once the node has closed the other connection.
+        assert_eq!(client(&address).get("large", 3 * TIMEOUT).await.unwrap().unwrap().len(), 1 << 20);
         assert_small(&node);
-
-        drop((calls, stalled));
-        assert_eq!(client(&address).get("large", TIMEOUT).await.unwrap().unwrap().len(), 1 << 20);
     });
 }
 

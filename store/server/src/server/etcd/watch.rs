@@ -14,6 +14,7 @@ use crate::api::etcd::services::watch_server::Watch;
 use crate::api::etcd::{Event, EventType, KeyValue, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::machine::query::MAX_PREVIOUS_BYTES;
 use crate::machine::{Change, ChangeBatch, Revision};
+use crate::server::connections::Usage;
 use crate::server::feed::{Feed, PROGRESS_INTERVAL};
 use crate::server::watches::WatchId;
 
@@ -34,7 +35,7 @@ impl Watch for Etcd {
         let node = self.node.handle.clone();
         let stream = Stream {
             etcd: self.clone(),
-            feed: Feed::new(node.clone()),
+            feed: Feed::new(node.clone(), Usage::of(requests.extensions())),
             sender: sender.clone(),
             watches: BTreeMap::new(),
             next_id: 0,
@@ -189,8 +190,12 @@ impl Stream {
         WatchResponse { header: Some(self.etcd.header(revision)), watch_id, ..WatchResponse::default() }
     }
 
+    /// Also waits until the response has left the channel: see [`Feed::next`].
     async fn send(&self, response: WatchResponse) -> Result<(), Status> {
-        self.sender.send(Ok(response)).await.map_err(|_| Status::cancelled("the client has gone"))
+        if self.sender.send(Ok(response)).await.is_err() || self.sender.reserve().await.is_err() {
+            return Err(Status::cancelled("the client has gone"));
+        }
+        Ok(())
     }
 }
 

@@ -226,7 +226,9 @@ impl NodeLoop {
     /// Replies to a request, unless the client is gone or, with a defect enabled, the request already got a reply.
     fn send_reply(&mut self, token: Token, reply: Reply) {
         let reservation = self.reservations.remove(&token);
-        let _ = self.waiting.remove(&token).map(|client| client.send((reply, reservation)));
+        if let Some(client) = self.waiting.remove(&token) {
+            let _ = client.send((reply, reservation));
+        }
     }
 
     pub(super) fn replica(&mut self) -> &mut Replica {

@@ -12,7 +12,7 @@ use crate::server::data_dir::{self, DataDirError};
 use crate::snapshots::{SnapshotStore, backup};
 use crate::wal::{Wal, WalOptions};
 
-/// Creates the data directory of `options`, which must be missing or empty. It appears only when it is complete.
+/// Creates the data directory of `options`, which must not exist. It appears only when it is complete.
 ///
 /// By default, the cluster's id follows from the backup and the founders. So no survivor of the old cluster gets in, nor does a node that has
 /// been restored from another backup, or from none.
@@ -20,8 +20,8 @@ pub fn create_from_backup(file: &Path, options: &ServerOptions) -> Result<(), St
     let directory = &options.data_dir;
     let failed =
         |source| DataDirError::Io { action: "restore a backup", directory: directory.clone(), source };
-    if directory.try_exists().map_err(failed)? && fs::read_dir(directory).map_err(failed)?.next().is_some() {
-        return Err(failed(io::Error::other("it is not empty. Move it away, or name a new one")).into());
+    if directory.try_exists().map_err(failed)? {
+        return Err(failed(io::Error::other("it exists. Move it away, or name a new one")).into());
     }
     let mut partial = directory.components().as_path().as_os_str().to_owned();
     partial.push(".restoring");

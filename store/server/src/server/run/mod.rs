@@ -16,10 +16,8 @@ use std::time::Duration;
 use labrys_raft::{LogIndex, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
-use tonic::body::Body;
-use tonic::codegen::http::Response;
 use tonic::service::InterceptorLayer;
-use tower::util::MapResponseLayer;
+use tower::layer::layer_fn;
 use tracing::{info, warn};
 
 use super::addresses::Addresses;
@@ -35,6 +33,7 @@ use super::metrics;
 use super::node_loop::{Connect, NodeHandle, NodeLoop, NodeParts};
 use super::oracle::OracleService;
 use super::replica::Replica;
+use super::reply_memory::CountReplies;
 use super::services::Services;
 use super::snapshot_thread;
 use crate::api::etcd::services::cluster_server::ClusterServer;
@@ -317,10 +316,9 @@ async fn serve(
     let server = security.server().map_err(|error| chain(&error))?;
     let etcd = Etcd::new(services.clone());
     let memory = services.handle.reply_memory().clone();
-    let count = move |response: Response<Body>| response.map(|body| memory.hold_until_sent(body));
     server
         .layer(InterceptorLayer::new(move |call| connections::admit_client(&security, call)))
-        .layer(MapResponseLayer::new(count))
+        .layer(layer_fn(move |routes| CountReplies { routes, memory: memory.clone() }))
         .max_concurrent_streams(Some(MAX_STREAMS))
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(10)))

@@ -136,7 +136,7 @@ fn the_backup_of_a_lone_survivor_restores_into_a_new_cluster() {
         let restore = |file| [&["restore", file][..], &flags.each_ref().map(String::as_str)].concat();
         assert_eq!(refused(&restore("/dev/zero")).0, 5);
         assert!(run(&restore(&backup)).status.success());
-        assert!(refused(&restore(&backup)).1.contains("it is not empty"));
+        assert!(refused(&restore(&backup)).1.contains("it exists"));
     }
     for expected in ["OK a old", "OK a new"] {
         let nodes = [1, 2].map(|id| Node::start(&flags(id), false));
