@@ -4,7 +4,7 @@
 const fs = require("node:fs");
 
 const RESERVED = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
-const COUNTER_UPDATE = /^(add|incr|increment|decr|decrement)$/i;
+const COUNTER_UPDATE = /^(incr|increment|decr|decrement)$/i;
 const MAX_DEPTH = 100;
 const HALF_OF_A_PAIR = /\p{Surrogate}/gu;
 

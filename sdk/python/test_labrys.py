@@ -184,7 +184,7 @@ class Models(unittest.TestCase):
                 seen.extend(operations)
                 return []
 
-        self.assertEqual(validity(history, Spy, allow_vacuous=True), "valid")
+        self.assertEqual(validity(history, Spy), "valid")
         self.assertEqual([*map(parts, seen)], [*map(parts, history)])
         self.assertEqual([*step(1, Op("read", result=1)), *step(2, Op("read", result=1)), *step(3, Op("read", unknown=True))], [1, 3])
 
@@ -261,7 +261,7 @@ class Models(unittest.TestCase):
         history = [Op("write", value=1), Op("read", result=2)]
         for mistaken in [model(lambda value: (True, value), lambda ok, state: (ok, state)), model(lambda value: value, lambda ok, _: ok)]:
             self.assertRaisesRegex(labrys.Error, "Yield only the next state", check, history, mistaken)
-        self.assertTrue(check(history, model(lambda value: (True, value), lambda _, state: (False, state[1])), allow_vacuous=True))
+        self.assertTrue(check(history, model(lambda value: (True, value), lambda _, state: (False, state[1]))))
 
     def test_a_model_stops_running_after_the_time_limit(self):
         stopped = threading.Event()

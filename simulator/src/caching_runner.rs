@@ -27,17 +27,33 @@ impl CachingRunner {
     /// Returns the runner that this command line starts, unless it has the option.
     fn of(words: &[&str]) -> Option<CachingRunner> {
         let program = words.first()?.rsplit('/').next()?;
-        // Both `gradle` and `gradlew` start Java with this property.
-        let is_gradle = |word: &&str| word.starts_with("-Dorg.gradle.appname=");
-        let runner = if program == "java" && words.iter().any(is_gradle) {
-            CachingRunner::Gradle
-        } else if program.starts_with("bazel") && (words.contains(&"test") || words.contains(&"coverage")) {
-            CachingRunner::Bazel
+        if program == "java" && is_caching_gradle(words) {
+            Some(CachingRunner::Gradle)
+        } else if program.starts_with("bazel") && is_caching_bazel(words) {
+            Some(CachingRunner::Bazel)
         } else {
-            return None;
-        };
-        if words.contains(&runner.rerun_option()) { None } else { Some(runner) }
+            None
+        }
     }
+}
+
+/// Any task may depend on tests, so only a command line that runs no task is exempt.
+fn is_caching_gradle(words: &[&str]) -> bool {
+    const EXEMPTIONS: [&str; 5] = ["--rerun-tasks", "--stop", "--status", "--version", "-v"];
+    // Both `gradle` and `gradlew` start Java with this property.
+    let is_gradle =
+        |word: &&str| word.starts_with("-Dorg.gradle.appname=") || word.ends_with("gradle-wrapper.jar");
+    words.iter().any(is_gradle) && !words.iter().any(|word| EXEMPTIONS.contains(word))
+}
+
+/// The last of the option's spellings counts.
+fn is_caching_bazel(words: &[&str]) -> bool {
+    let is_on = words.iter().rev().find_map(|word| match *word {
+        "--nocache_test_results" | "-t-" => Some(false),
+        "--cache_test_results" | "-t" => Some(true),
+        _ => word.strip_prefix("--cache_test_results=").map(|value| !["no", "false", "0"].contains(&value)),
+    });
+    (words.contains(&"test") || words.contains(&"coverage")) && is_on != Some(false)
 }
 
 /// A process of a [`CachingRunner`] whose cache is on.
@@ -68,4 +84,25 @@ impl CachingProcess {
 fn parent_of(pid: i32) -> Option<i32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CachingRunner::{self, Bazel, Gradle};
+
+    #[test]
+    fn only_command_lines_that_may_skip_a_test_are_recognized() {
+        for (line, expected) in [
+            ("/bin/bazelisk test //...", Some(Bazel)),
+            ("bazel test --nocache_test_results --cache_test_results=yes", Some(Bazel)),
+            ("bazel test -t --cache_test_results=no", None),
+            ("bazel build //...", None),
+            ("java -jar gradle/wrapper/gradle-wrapper.jar build", Some(Gradle)),
+            ("java -Dorg.gradle.appname=gradle Main check --rerun", Some(Gradle)),
+            ("java -Dorg.gradle.appname=gradle Main --stop", None),
+            ("java -jar app.jar test", None),
+        ] {
+            assert_eq!(CachingRunner::of(&Vec::from_iter(line.split(' '))), expected, "{line}");
+        }
+    }
 }

@@ -142,7 +142,7 @@ pub enum Impairment {
 
 /// How a link is degraded. The bytes of a TCP connection stay in order and arrive once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct Degradation {
     /// The minimum extra latency.
     pub min_us: u64,

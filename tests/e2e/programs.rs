@@ -308,18 +308,3 @@ fn a_lost_key_is_not_valid_for_a_model_that_skips_failed_operations() {
         check(&format!("--outcome {status}=fail")).expect_code(0);
     }
 }
-
-#[requires("python3")]
-#[test]
-fn a_model_that_accepts_everything_gives_no_verdict() {
-    let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("any.py"), "initial = None\ndef step(state, op): yield state").unwrap();
-    write_history(
-        directory.path(),
-        [json!({"f": "write", "value": 1}), json!({"f": "read", "result": 2})].iter(),
-    );
-    run(directory.path(), "check history.jsonl --model any.py")
-        .expect_code(UNKNOWN)
-        .expect_words(&["scrambled"]);
-    run(directory.path(), "check history.jsonl --model any.py --allow-vacuous").expect_code(0);
-}

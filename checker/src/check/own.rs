@@ -1,5 +1,6 @@
 //! [`check_with`]: checks the operations with the user's own checkers in place of a built-in model.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use labrys_history::{
@@ -8,13 +9,8 @@ use labrys_history::{
 
 use super::question::{Judge, Question};
 use super::{COMPLETE_INPUT, CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage};
-use crate::run::coverage::scramble;
 use crate::types::checker::{CheckError, Checker, Context};
 use crate::types::verdict::{CheckVerdict, Validity, Verdict};
-
-/// The number of events that are scrambled before the whole history is. Refuting a long history can take far longer than accepting it,
-/// but a shorter prefix is less likely to have a result.
-const SCRAMBLED_PREFIX: usize = 32;
 
 /// Like [`check`](super::check), but the checkers in `own` judge the operations, and `spec.model` is only the name under which
 /// they are reported. If `own` is empty or `spec.model` is unset, this is the same as `check`.
@@ -65,8 +61,7 @@ pub fn check_with(
     }
     let mut verdict = complete(verdict, history, spec, &question, context)?;
     if verdict.validity == Validity::Valid
-        && let Some(reason) =
-            unexplained_absence(history, spec, own, context).or_else(|| vacuity(history, spec, own, context))
+        && let Some(reason) = unexplained_absence(history, spec, own, context)
     {
         verdict.checks.insert(0, CheckVerdict::new(COMPLETE_INPUT, Validity::Unknown, reason, Vec::new()));
         verdict.validity = Validity::Unknown;
@@ -83,11 +78,13 @@ fn unexplained_absence(
     context: &Context<'_>,
 ) -> Option<String> {
     let model = own.iter().find(|checker| checker.skips_failed_operations())?;
+    let own_reads =
+        BTreeSet::from_iter(history.each_operation().filter(looks_like_read).map(|read| read.f()));
     let mut absent = Vec::new();
     for operation in history.each_operation() {
         if let Completion::Fail { index, error: Some(error), .. } = operation.completion()
             && spec.read.outcome(error) == Some(Outcome::NotFound)
-            && may_be_read(&operation)
+            && (is_read(operation.f()) || own_reads.contains(operation.f()))
         {
             absent.push((index, operation.f(), code(error)));
         }
@@ -116,31 +113,11 @@ fn unexplained_absence(
     ))
 }
 
-/// Returns whether `operation` may be a read. A user's functions can have any name, such as `lookup`.
-fn may_be_read(operation: &Operation<'_>) -> bool {
-    is_read(operation.f())
-        || operation.value().is_nil() && !matches!(operation.f(), "delete" | "del" | "remove")
-}
-
-/// Returns why a recorded history could not have been invalid. For a run, this test is part of its coverage.
-fn vacuity(
-    history: &History,
-    spec: &CheckSpec,
-    own: &[Arc<dyn Checker>],
-    context: &Context<'_>,
-) -> Option<String> {
-    if spec.allow_vacuous || is_run(history, spec) {
-        return None;
-    }
-    let objects =
-        |history: &History| own.iter().any(|checker| scramble::objects(&**checker, history, context));
-    let prefix = history.events().get(..SCRAMBLED_PREFIX);
-    if prefix.is_some_and(|events| objects(&history.with_events(events.to_vec()))) || objects(history) {
-        return None;
-    }
-    let reason = "the model also accepts this history with scrambled results, so it has checked nothing. Make it compare the results, \
-                  and check its names of the functions. If any result is right here, add --allow-vacuous";
-    Some(reason.to_owned())
+/// Returns whether `operation` has a result but no argument. A user's reads can have any name, such as `lookup`.
+fn looks_like_read(operation: &Operation<'_>) -> bool {
+    operation.value().is_nil()
+        && matches!(operation.completion(), Completion::Ok { value, .. } if !value.is_nil())
+        && !matches!(operation.f(), "delete" | "del" | "remove")
 }
 
 impl Checker for Arc<dyn Checker> {

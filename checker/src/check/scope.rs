@@ -280,6 +280,6 @@ fn echoed_amounts(history: &History, question: &Question) -> Option<String> {
     })?;
     let f = echo.f();
     Some(format!(
-        "the result of {f}, which repeats its argument. If it is the counter's new value, add --function {f}={f}-and-get"
+        "the result of {f}, which repeats its argument. Only if your test recorded the counter's new value, add --function {f}={f}-and-get"
     ))
 }

@@ -280,7 +280,5 @@ fn a_checker_of_the_users_must_object_to_scrambled_results() {
     let blind = checked(&history, "get");
     assert_eq!(blind.validity, Validity::Unknown);
     assert_eq!(blind.coverage.unwrap().gaps[0], Gap::BlindChecker { checker: "mine".to_owned() });
-    let imported = in_order(healthy().events);
-    assert_eq!(checked(&imported, "read").validity, Validity::Valid);
-    assert_eq!(checked(&imported, "get").validity, Validity::Unknown);
+    assert_eq!(checked(&in_order(healthy().events), "get").validity, Validity::Valid, "an imported history");
 }

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from typing import Any, NoReturn
 
 _RESERVED = frozenset("index time_ns process kind f key value error".split())
-_COUNTER_UPDATES = ("add", "increment", "incr", "decrement", "decr")
+_COUNTER_UPDATES = ("increment", "incr", "decrement", "decr")
 _MAX_DEPTH = 100
 _UNSET: Any = object()
 

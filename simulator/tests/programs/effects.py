@@ -42,7 +42,7 @@ def a_cut_holds_bytes_in_one_direction():
 
 def a_delay_keeps_the_order():
     a, b = pair(A, B)
-    impair("slow", [A], [B], degrade(least_us=1_000_000, most_us=2_000_000))
+    impair("slow", [A], [B], degrade(min_us=1_000_000, max_us=2_000_000))
     for byte in range(100):
         a.send(bytes([byte]))
         time.sleep(0.001)
@@ -150,7 +150,7 @@ def a_link_can_be_narrow_or_grow_slower():
 
     impair("rule", [A], [B], degrade(kbit_per_s=8))
     assert seconds(3000) == 3
-    impair("rule", [A], [B], degrade(least_us=4_000_000, growth_us=10_000_000))
+    impair("rule", [A], [B], degrade(min_us=4_000_000, growth_us=10_000_000))
     assert seconds(1) == 0 and time.sleep(5) is None and [seconds(1), time.sleep(9), seconds(1)] == [2, None, 4]
 
 

@@ -15,7 +15,7 @@ mod keys;
 mod operations;
 mod outages;
 mod run;
-pub(crate) mod scramble;
+mod scramble;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -16,7 +16,7 @@ const SCRAMBLES: [Scramble; 6] = [reverse, erase, repeat, corrupt, accept_all, r
 
 /// Returns whether `checker` does not accept some scrambled form of `history`. An error counts too, because a result has caused it.
 /// Runs the checker at most once for each scramble.
-pub(crate) fn objects(checker: &dyn Checker, history: &History, context: &Context<'_>) -> bool {
+pub(super) fn objects(checker: &dyn Checker, history: &History, context: &Context<'_>) -> bool {
     SCRAMBLES.into_iter().any(|scramble| {
         !checker
             .check(&scrambled(history, scramble), context)

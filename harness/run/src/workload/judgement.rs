@@ -190,8 +190,9 @@ impl Circumstances<'_> {
 
     /// Checks a history as `labrys check` would. Its initial state is left open, so a verdict must not depend on what earlier commands left.
     fn check(&self, history: &Path) -> Result<Verdict> {
-        let history = read_history(history, &ReadOptions::default())?.history;
         let Model { name, checkers } = Model::load(&self.config.model)?;
+        let options = ReadOptions { keep_fields: !checkers.is_empty(), ..ReadOptions::default() };
+        let history = read_history(history, &options)?.history;
         let consistency = &self.config.consistency;
         let spec = CheckSpec {
             model: (!name.is_empty()).then_some(name),

@@ -351,14 +351,13 @@ impl fmt::Display for Evidence {
             Effect::CommandFailed { detail, .. } => Some(detail.clone()),
             _ => None,
         }));
-        formatter.write_str(
-            if parts.is_empty() {
-                "no affected packet, process or file was observed".to_owned()
-            } else {
-                parts.join(", ")
-            }
-            .as_str(),
-        )
+        if !parts.is_empty() {
+            formatter.write_str(&parts.join(", "))
+        } else if !self.details.is_empty() && self.details.iter().all(|it| it.effect == Effect::NoProcess) {
+            formatter.write_str("its nodes were already down")
+        } else {
+            formatter.write_str("no affected packet, process or file was observed")
+        }
     }
 }
 
@@ -414,6 +413,7 @@ mod tests {
         let clock = |to_us| Effect::ClockWrong { from_us: 7, to_us, within_us: 10 };
         let early = Effect::EndedEarly { by: "somebody".to_owned(), earlier_ms: 4_200 };
         for (observation, took_effect, summary) in [
+            (vec![("n1", Effect::NoProcess)], false, "its nodes were already down"),
             (vec![], false, "no affected packet, process or file was observed"),
             (
                 vec![("n1", Effect::LinkAffected { from: "n2".to_owned() }), ("n1", dropped(0))],

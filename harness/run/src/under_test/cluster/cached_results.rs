@@ -16,6 +16,8 @@ use crate::config::invalid;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Calls `run`, which runs a command. `variable` is a `NAME=value` that only this command has.
+///
+/// A command that fails is refused too: its failed test may have a waiver, and the others would pass.
 pub(super) fn refuse_during<T>(variable: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
     let (result, runner) = if control::is_inside() {
         (run()?, control::caching_runner(variable))
