@@ -36,6 +36,7 @@ mod options;
 mod order;
 mod parts;
 mod read;
+mod read_error;
 mod record;
 mod recorder;
 mod shapes;
@@ -62,10 +63,8 @@ pub use json::with_exact_numbers;
 pub use notation::{Notation, NotationGuard};
 pub use options::{Outcome, ReadOptions, TRANSACTION_ORDER, argument, code};
 pub use order::OrderBy;
-pub use read::{
-    File, Input, Location, ReadError, ReadReport, Warning, read_bytes, read_history, read_joined, read_start,
-    read_value,
-};
+pub use read::{File, Input, ReadReport, read_bytes, read_history, read_joined, read_start, read_value};
+pub use read_error::{Location, ReadError, Warning};
 pub use record::{field_names, is_field_name};
 pub use recorder::{RecordError, Recorder, Sink};
 pub use source::{Part, Source};

@@ -6,14 +6,12 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use memchr::{memchr_iter, memrchr};
 use rustc_hash::{FxHashMap, FxHashSet};
-use thiserror::Error;
 
 use crate::detect::{detect, start_of_content, wrapper};
 use crate::diagnostic::{Diagnostic, visible};
@@ -23,13 +21,14 @@ use crate::foreign::{ForeignEvent, Recorded};
 use crate::json::{parse_value, too_deep};
 use crate::options::is_same_name;
 use crate::order::{Origin, RawEvents};
+use crate::read_error::{Location, ReadError, Warning};
 use crate::record::{Content, Interpreter, Used, intervals};
 use crate::times::{Time, check_comparable};
 use crate::unpack::{UnpackError, decompress, unpack};
 use crate::validate::Validator;
 use crate::{
-    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Problem, Process, ReadOptions, Source, Text,
-    Value, completions, drain, functions, keys, normalize,
+    Event, EventKind, Format, History, MAX_DEPTH, OrderBy, Process, ReadOptions, Source, Text, Value,
+    completions, drain, functions, keys, normalize,
 };
 
 /// Peak memory per byte of text: the text itself, its events and their values.
@@ -62,67 +61,6 @@ pub struct ReadReport {
     pub format: Format,
     /// Whether every event is on line `index + 1`.
     pub lines_are_events: bool,
-}
-
-/// A position in a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Location {
-    /// The file.
-    pub file: PathBuf,
-    /// The line, from 1.
-    pub line: u64,
-    /// The column in characters, from 1.
-    pub column: u64,
-    /// The byte in [`Input::text`].
-    pub offset: usize,
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}:{}:{}", self.file.display(), self.line, self.column)
-    }
-}
-
-/// A problem in a file that could still be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Warning {
-    /// The first occurrence of the problem.
-    pub location: Location,
-    /// The message.
-    pub message: String,
-}
-
-impl fmt::Display for Warning {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}: {}", self.location, self.message)
-    }
-}
-
-/// Why a file could not be read.
-#[derive(Debug, Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
-pub enum ReadError {
-    /// An I/O error.
-    #[error("cannot read {}: {source}", file.display())]
-    Io { file: PathBuf, source: std::io::Error },
-    /// The content is in no known format.
-    #[error("{}: {message}; the formats are {}", file.display(), Format::names(Format::ALL))]
-    UnknownFormat { file: PathBuf, message: String },
-    /// Reading would exceed [`ReadOptions::memory_limit_bytes`].
-    #[error("{}: reading it needs more than the memory limit of {} MiB. Raise --memory-limit", file.display(), limit_bytes.div_ceil(1 << 20))]
-    TooLarge { file: PathBuf, limit_bytes: usize },
-    /// The content violates its format.
-    #[error("{location}: {message}")]
-    Malformed { location: Location, message: String },
-    /// The syntax is right, but a record lacks something, or contradicts itself or another.
-    #[error("{location}: {message}")]
-    Record { location: Location, message: String },
-    /// The file has fields whose meaning is unknown.
-    #[error("{location}: found fields that are not standard: {}", Vec::from_iter(fields.iter().take(20).map(visible)).join(", "))]
-    UnknownFields { location: Location, fields: BTreeSet<Text> },
-    /// An event cannot follow the events before it.
-    #[error("{location}: {problem}")]
-    Inconsistent { location: Location, problem: Problem },
 }
 
 /// Reads the history at `path`, which may be compressed. `-` is standard input.

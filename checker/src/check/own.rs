@@ -1,6 +1,5 @@
 //! [`check_with`]: checks the operations with the user's own checkers in place of a built-in model.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use labrys_history::{
@@ -78,13 +77,11 @@ fn unexplained_absence(
     context: &Context<'_>,
 ) -> Option<String> {
     let model = own.iter().find(|checker| checker.skips_failed_operations())?;
-    let own_reads =
-        BTreeSet::from_iter(history.each_operation().filter(looks_like_read).map(|read| read.f()));
     let mut absent = Vec::new();
     for operation in history.each_operation() {
         if let Completion::Fail { index, error: Some(error), .. } = operation.completion()
             && spec.read.outcome(error) == Some(Outcome::NotFound)
-            && (is_read(operation.f()) || own_reads.contains(operation.f()))
+            && may_be_read(&operation)
         {
             absent.push((index, operation.f(), code(error)));
         }
@@ -108,16 +105,15 @@ fn unexplained_absence(
         "record null as the result".to_owned()
     };
     Some(format!(
-        "a key may have been lost: a {f} failed with {error}, and the model does not get failed operations. To check it as a read of \
+        "a key may have been lost: a {f} failed with {error}, and the model does not get failed operations. If that is a read of \
          null, {remedy}. To let the model judge the error, give it `include = [\"failed\"]`"
     ))
 }
 
-/// Returns whether `operation` has a result but no argument. A user's reads can have any name, such as `lookup`.
-fn looks_like_read(operation: &Operation<'_>) -> bool {
-    operation.value().is_nil()
-        && matches!(operation.completion(), Completion::Ok { value, .. } if !value.is_nil())
-        && !matches!(operation.f(), "delete" | "del" | "remove")
+/// Returns whether `operation` may be a read. A user's reads can have any name, such as `lookup`.
+fn may_be_read(operation: &Operation<'_>) -> bool {
+    const UPDATES: [&str; 7] = ["del", "delete", "release", "remove", "renew", "revoke", "unlock"];
+    is_read(operation.f()) || operation.value().is_nil() && !UPDATES.contains(&operation.f())
 }
 
 impl Checker for Arc<dyn Checker> {

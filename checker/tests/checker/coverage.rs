@@ -119,6 +119,20 @@ fn operations_are_counted_before_during_and_after_the_faults() {
 }
 
 #[test]
+fn a_kill_must_come_when_there_is_something_to_lose() {
+    let reasons = |from| {
+        let run = Run::default().load(|_, ms| (from..500).contains(&ms)).requested(1, true);
+        let mut run = run.fault(1, (from, 500), [true; 2]);
+        for event in run.events.iter_mut().filter(|event| event.f == "partition") {
+            event.f = "kill".into();
+        }
+        run.ended().reasons()
+    };
+    assert!(reasons(5).contains("over before any operation had succeeded"));
+    assert_eq!(reasons(100), "");
+}
+
+#[test]
 fn a_function_must_not_stop_working_on_one_key() {
     let reasons_beside = |mut run: Run, is_refused: fn(&str, u64) -> bool| {
         for (f, ms) in (1000..2000).step_by(20).flat_map(|ms| [("write", ms), ("read", ms + 2)]) {

@@ -190,7 +190,11 @@ impl fmt::Display for RunResult {
             (None, Some(Validity::Invalid)) => {
                 let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
                 let violation = self.violates.first().map(|violation| format!(": {violation}"));
-                write!(formatter, "invalid{}{}", after.unwrap_or_default(), violation.unwrap_or_default())
+                write!(formatter, "invalid{}{}", after.unwrap_or_default(), violation.unwrap_or_default())?;
+                if self.violates.len() > 1 {
+                    write!(formatter, " (and {} more)", self.violates.len() - 1)?;
+                }
+                Ok(())
             }
         }
     }

@@ -63,6 +63,10 @@ impl fmt::Display for Progress {
         }
         let leaders = if self.leaders.is_empty() { "none".to_owned() } else { self.leaders.join("+") };
         let faults = if self.faults.is_empty() { "none".to_owned() } else { self.faults.join("; ") };
+        // A command as the workload has no operations to count.
+        if self.ok + self.fail + self.info == 0 {
+            return write!(formatter, "{}  faults: {faults}", self.phase);
+        }
         write!(
             formatter,
             "{:>3}/{} s  {} ops/s  ok {} fail {} info {}  leader {leaders}  faults: {faults}",

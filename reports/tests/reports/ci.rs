@@ -119,7 +119,7 @@ fn markdown_explains_what_is_not_valid_first() {
 
 #[test]
 fn run_counts_of_a_failed_campaign_are_not_labelled_valid() {
-    let numbers = "Runs: 3, valid: 2, new violations: 1";
+    let numbers = "Runs: 3, valid: 2, invalid: 1";
     let ran = Case::new("the campaign ran", "", Some(Validity::Valid), numbers, "");
     let failed = Case::new("replicas-agree", "", Some(Validity::Invalid), "n1 and n2 differ.", "");
     let of_campaign = |cases| markdown(&[Suite::of_campaign("my-db", cases)]);
@@ -128,7 +128,7 @@ fn run_counts_of_a_failed_campaign_are_not_labelled_valid() {
 
     **replicas-agree**: n1 and n2 differ.
 
-    Runs: 3, valid: 2, new violations: 1
+    Runs: 3, valid: 2, invalid: 1
     ");
     assert_eq!(of_campaign(vec![ran]), format!("### ✓ VALID\n\n- **my-db**: {numbers}\n\n"));
 }

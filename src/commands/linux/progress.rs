@@ -1,6 +1,7 @@
 //! Progress on standard error: one redrawn line on a terminal, otherwise a line every few seconds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -61,8 +62,8 @@ pub fn of_run<T>(run: impl FnOnce(Listener<'_>) -> T) -> T {
 /// The progress display of many runs. It is shown until this is dropped.
 pub struct Campaign {
     counts: Arc<Counts>,
-    /// When a line was last printed. `None` on a terminal, where one line is redrawn instead.
-    logged: Option<Mutex<Instant>>,
+    /// Dropping it ends the thread that prints lines where there is no terminal.
+    _running: mpsc::Sender<()>,
 }
 
 struct Counts {
@@ -88,23 +89,25 @@ impl Campaign {
                 },
             ));
         }
-        let logged = bar.is_hidden().then(|| Mutex::new(Instant::now()));
-        if logged.is_none() {
+        let (running, end) = mpsc::channel();
+        if bar.is_hidden() {
+            let counts = counts.clone();
+            std::thread::spawn(move || {
+                while end.recv_timeout(2 * LOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    log(&counts.line(counts.started.elapsed()));
+                }
+            });
+        } else {
             bar.enable_steady_tick(REDRAW_INTERVAL);
         }
         *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar);
-        Campaign { counts, logged }
+        Campaign { counts, _running: running }
     }
 
     /// Counts a finished run.
     pub fn add(&self, run: &RunResult) {
         self.counts.done.fetch_add(1, Ordering::Relaxed);
         self.counts.failed.fetch_add(u64::from(!run.is(Validity::Valid)), Ordering::Relaxed);
-        let logged = self.logged.as_ref().and_then(|logged| logged.lock().ok());
-        if let Some(mut logged) = logged.filter(|logged| logged.elapsed() >= 2 * LOG_INTERVAL) {
-            *logged = Instant::now();
-            log(&self.counts.line(self.counts.started.elapsed()));
-        }
     }
 }
 
@@ -128,7 +131,8 @@ impl Counts {
             None
         };
         let left = by_count.into_iter().chain(self.budget.map(|budget| budget.saturating_sub(elapsed))).min();
-        let left = left.map(|left| {
+        // Runs that have begun go on after the budget.
+        let left = left.filter(|left| !left.is_zero()).map(|left| {
             format!(", about {} left", humantime::format_duration(Duration::from_secs(left.as_secs())))
         });
         let of = planned.map(|planned| format!(" of {planned}")).unwrap_or_default();

@@ -40,7 +40,29 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         let why = missed(run, requested, &applied)?;
         Some(Gap::Fault { name: requested.name.clone(), is_required: requested.is_required, why })
     };
-    run.planned.faults.iter().filter_map(gap).chain(none_during_operations(run)).collect()
+    run.planned
+        .faults
+        .iter()
+        .filter_map(gap)
+        .chain(none_during_operations(run))
+        .chain(only_early_kills(run))
+        .collect()
+}
+
+/// A kill is meant to lose acknowledged writes. If the node is back before there is one, it has only started late.
+fn only_early_kills(run: &Run<'_>) -> Option<Gap> {
+    let first_success_ns = run.first_success_ns()?;
+    let is_early_kill =
+        |fault: &AppliedFault| fault.kind == "kill" && fault.undo_ns.is_some_and(|ns| ns < first_success_ns);
+    let requested = run.planned.faults.iter().find(|requested| requested.is_required)?;
+    (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_kill)).then(|| Gap::Fault {
+        name: requested.name.clone(),
+        is_required: true,
+        why: Missed::NoEffect {
+            applied: run.faults.len() as u64,
+            evidence: "it was over before any operation had succeeded; try a longer --time-limit".to_owned(),
+        },
+    })
 }
 
 fn took_effect(fault: &AppliedFault) -> bool {

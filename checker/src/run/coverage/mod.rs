@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use labrys_history::{EventKind, History};
 
-use self::run::{Run, is_ok};
+use self::run::Run;
 pub use crate::types::account::{
     Attempts, Coverage, ExcusedError, FaultCoverage, FunctionCoverage, Gap, Missed, Tally,
 };
@@ -140,8 +140,7 @@ fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
         gaps.extend((coverage.unknown_outcomes == 0).then_some(Gap::NoUnknownOutcome));
         gaps.extend((coverage.retried_writes == Some(0)).then_some(Gap::NoRetriedWrite));
     }
-    let first_success_ns =
-        run.operations.iter().filter(|it| is_ok(it)).filter_map(|it| it.completion().time_ns()).min();
+    let first_success_ns = run.first_success_ns();
     if !run.faults.is_empty() && run.faults.iter().all(|fault| first_success_ns > Some(fault.began_ns)) {
         let what = "faults that could lose data: each began before any operation had succeeded".to_owned();
         gaps.push(Gap::NotChecked { what });

@@ -119,10 +119,10 @@ impl Counts {
         [
             ("runs", self.runs),
             ("valid", self.valid),
-            ("new violations", self.new_violations),
-            ("known violations", self.known_violations),
+            ("invalid", self.new_violations),
+            ("waived", self.known_violations),
             ("unknown", self.unknown),
-            ("environment", self.without_verdict),
+            ("no verdict", self.without_verdict),
         ]
     }
 }

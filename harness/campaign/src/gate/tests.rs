@@ -141,7 +141,7 @@ fn ci_output_has_one_suite_per_campaign_and_fails_only_new_violations() {
         whole(vec![valid(1), invalid(2, &["linearizable", "replicas-agree"])], &[("a/linearizable", 10)]);
     let suites = Summary::of(&results, Vec::new()).suites();
     assert_eq!(suites.len(), 1);
-    assert_eq!(suites[0].cases[0].reason, "Runs: 2, valid: 1, new violations: 1");
+    assert_eq!(suites[0].cases[0].reason, "Runs: 2, valid: 1, invalid: 1");
     let cases = suites[0].cases.iter().map(|case| (case.checker.as_str(), case.validity));
     let expected = [
         ("the campaign ran", Some(Validity::Valid)),

@@ -191,12 +191,14 @@ impl Circumstances<'_> {
     /// Checks a history as `labrys check` would. Its initial state is left open, so a verdict must not depend on what earlier commands left.
     fn check(&self, history: &Path) -> Result<Verdict> {
         let Model { name, checkers } = Model::load(&self.config.model)?;
-        let options = ReadOptions { keep_fields: !checkers.is_empty(), ..ReadOptions::default() };
+        let is_own = !checkers.is_empty();
+        let options = ReadOptions { keep_fields: is_own, literal: is_own, ..ReadOptions::default() };
         let history = read_history(history, &options)?.history;
         let consistency = &self.config.consistency;
         let spec = CheckSpec {
             model: (!name.is_empty()).then_some(name),
             consistency: (consistency != Level::default().name()).then(|| consistency.clone()),
+            read: options,
             ..CheckSpec::default()
         };
         within_limits(self.config, |budget| {

@@ -1,7 +1,8 @@
 //! [`Fault`], and the families of faults.
 //!
 //! A *family* is a type of fault, such as partitions or clock faults. To add one, add a variant to [`Fault`] and to [`Family`]. The
-//! compiler then points out everything else that must be updated, except [`Family::ALL`].
+//! compiler then points out everything else that must be updated, except [`Family::ALL`], [`Family::can_be_simulated`] and
+//! [`Fault::holds_down`].
 
 use std::fmt;
 use std::hash::Hash;

@@ -28,7 +28,7 @@ use crate::machine::{Done, Found, Reading, StepResult, Written};
 
 /// Twice the largest range that etcd's API returns.
 const MAX_BYTES: usize = 128 * 1024 * 1024;
-/// Up to this size, a reply is no larger than the buffer that tonic gives each call anyway.
+/// Up to this size, a reply is no larger than the buffer that tonic gives each call anyway. It is not counted.
 const SMALL_BYTES: usize = 8 * 1024;
 
 /// About what a decoded key and its record take, beyond their encoding.
@@ -38,7 +38,14 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The bytes that one node has reserved.
 #[derive(Clone, Default)]
-pub struct ReplyMemory(Arc<AtomicUsize>);
+pub struct ReplyMemory(Arc<Counters>);
+
+#[derive(Default)]
+struct Counters {
+    bytes: AtomicUsize,
+    /// How often there was no room.
+    refusals: AtomicUsize,
+}
 
 /// Counts against the limit until it is dropped.
 pub struct Reservation {
@@ -49,15 +56,16 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Closes `connection` if this reservation lasts long while memory is scarce.
+    /// Closes `connection` if this reservation lasts long while others find no room.
     pub fn for_connection(mut self, connection: &Arc<Usage>) -> Reservation {
         if self.bytes > SMALL_BYTES {
             let (timer, mut released) = oneshot::channel();
             self.timer = Some(timer);
             let (memory, connection) = (self.memory.clone(), Arc::clone(connection));
             tokio::spawn(async move {
+                let refusals = memory.0.refusals.load(Ordering::Relaxed);
                 while tokio::time::timeout(PATIENCE, &mut released).await.is_err() {
-                    if !memory.has_room_for(MAX_BYTES * 3 / 4) {
+                    if memory.0.refusals.load(Ordering::Relaxed) != refusals {
                         return connection.close();
                     }
                 }
@@ -69,14 +77,15 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.memory.0.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.memory.0.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 impl ReplyMemory {
     /// Reserves memory for data that has been admitted before, so it cannot fail.
     pub fn hold(&self, bytes: usize) -> Reservation {
-        self.0.fetch_add(bytes, Ordering::Relaxed);
+        let bytes = if bytes > SMALL_BYTES { bytes } else { 0 };
+        self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
         Reservation { memory: self.clone(), bytes, timer: None }
     }
 
@@ -86,7 +95,11 @@ impl ReplyMemory {
     }
 
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        bytes <= SMALL_BYTES || self.0.load(Ordering::Relaxed) + bytes <= MAX_BYTES
+        let fits = bytes <= SMALL_BYTES || self.0.bytes.load(Ordering::Relaxed) + bytes <= MAX_BYTES;
+        if !fits {
+            self.0.refusals.fetch_add(1, Ordering::Relaxed);
+        }
+        fits
     }
 
     /// Reserves memory for `reply`, or replaces it with an error. That of a write is indefinite.

@@ -95,7 +95,7 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
         let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
         // Without a window it receives no data, only errors.
         let channel = endpoint.initial_stream_window_size(0).connect().await.unwrap();
-        let stalled = KVClient::new(channel.clone());
+        let stalled = KVClient::new(channel);
         let mut calls = tokio::task::JoinSet::new();
         for _ in 0..256 {
             let (mut reader, mut writer, get, txn) =
@@ -109,18 +109,37 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
             let (code, expected) = calls.join_next().await.unwrap().unwrap();
             assert_eq!(code, expected);
         }
-        let create =
-            WatchCreateRequest { key: "large".into(), start_revision: 1, ..WatchCreateRequest::default() };
-        let request = WatchRequest { create: Some(create), ..WatchRequest::default() };
-        let mut watches = Vec::new();
-        for _ in 0..256 {
-            watches.push(
-                WatchClient::new(channel.clone()).watch(tokio_stream::once(request.clone())).await.unwrap(),
-            );
-        }
         client(&address).put("small", "1", TIMEOUT).await.unwrap();
         // This succeeds once the node has closed the other connection.
         assert_eq!(client(&address).get("large", 3 * TIMEOUT).await.unwrap().unwrap().len(), 1 << 20);
+        assert_small(&node);
+    });
+}
+
+#[test]
+fn watchers_that_take_no_events_only_delay_another() {
+    let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+    let create =
+        WatchCreateRequest { key: "large".into(), start_revision: 1, ..WatchCreateRequest::default() };
+    let watch = async |channel: Channel| {
+        let request = WatchRequest { create: Some(create.clone()), ..WatchRequest::default() };
+        let mut responses =
+            WatchClient::new(channel).watch(tokio_stream::once(request)).await.unwrap().into_inner();
+        assert!(responses.message().await.unwrap().unwrap().created);
+        responses
+    };
+    block_on(async {
+        let node = Node::start(&single_node_arguments(&address, directory.path()), false);
+        client(&address).put("large", vec![7; 1 << 20], TIMEOUT).await.unwrap();
+        let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
+        let narrow = endpoint.clone().initial_stream_window_size(1024).connect().await.unwrap();
+        let mut stalled = Vec::new();
+        for _ in 0..400 {
+            stalled.push(watch(narrow.clone()).await);
+        }
+        let mut healthy = watch(endpoint.connect().await.unwrap()).await;
+        let response = tokio::time::timeout(3 * TIMEOUT, healthy.message()).await.unwrap();
+        assert_eq!(response.unwrap().unwrap().events.len(), 1);
         assert_small(&node);
     });
 }

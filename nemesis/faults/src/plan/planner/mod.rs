@@ -97,7 +97,7 @@ impl fmt::Display for LeftOut {
             LeftOut::TooFewNodes => "the cluster is too small for one",
             LeftOut::Unavailable => "this machine cannot inject it. See `labrys doctor`",
             LeftOut::TooLittleTime => "the time limit is too short for one",
-            LeftOut::OutageBudget => "the limit on outages leaves no room for one. Use a longer --time-limit, or give it an interval, as in `kill=2s`",
+            LeftOut::OutageBudget => "the key `outage-budget` leaves no room for one. Use a longer --time-limit, or give it an interval, as in `kill=2s`",
         })
     }
 }

@@ -184,7 +184,7 @@ fn a_kind_without_faults_is_named_with_the_reason() {
     for (config, missing, reason) in [
         (one_node, "partition", "cluster is too small"),
         (config("none,kill", 1_000, 10), "kill", "time limit is too short"),
-        (without_outages, "kill", "the limit on outages leaves no room"),
+        (without_outages, "kill", "the key `outage-budget` leaves no room"),
     ] {
         let [(kind, why)] = &kinds_without_faults(Seed(1), &config)[..] else { panic!("{config:?}") };
         assert!(kind.name() == missing && why.to_string().contains(reason), "{kind}: {why}");

@@ -1,0 +1,71 @@
+//! The errors and warnings from reading a file.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+
+use thiserror::Error;
+
+use crate::diagnostic::visible;
+use crate::{Format, Problem, Text};
+
+/// A position in a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Location {
+    /// The file.
+    pub file: PathBuf,
+    /// The line, from 1.
+    pub line: u64,
+    /// The column in characters, from 1.
+    pub column: u64,
+    /// The byte in [`Input::text`](crate::Input::text).
+    pub offset: usize,
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}:{}", self.file.display(), self.line, self.column)
+    }
+}
+
+/// A problem in a file that could still be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// The first occurrence of the problem.
+    pub location: Location,
+    /// The message.
+    pub message: String,
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}: {}", self.location, self.message)
+    }
+}
+
+/// Why a file could not be read.
+#[derive(Debug, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
+pub enum ReadError {
+    /// An I/O error.
+    #[error("cannot read {}: {source}", file.display())]
+    Io { file: PathBuf, source: std::io::Error },
+    /// The content is in no known format.
+    #[error("{}: {message}; the formats are {}", file.display(), Format::names(Format::ALL))]
+    UnknownFormat { file: PathBuf, message: String },
+    /// Reading would exceed [`ReadOptions::memory_limit_bytes`](crate::ReadOptions::memory_limit_bytes).
+    #[error("{}: reading it needs more than the memory limit of {} MiB. Raise --memory-limit", file.display(), limit_bytes.div_ceil(1 << 20))]
+    TooLarge { file: PathBuf, limit_bytes: usize },
+    /// The content violates its format.
+    #[error("{location}: {message}")]
+    Malformed { location: Location, message: String },
+    /// The syntax is right, but a record lacks something, or contradicts itself or another.
+    #[error("{location}: {message}")]
+    Record { location: Location, message: String },
+    /// The file has fields whose meaning is unknown.
+    #[error("{location}: found fields that are not standard: {}", Vec::from_iter(fields.iter().take(20).map(visible)).join(", "))]
+    UnknownFields { location: Location, fields: BTreeSet<Text> },
+    /// An event cannot follow the events before it.
+    #[error("{location}: {problem}")]
+    Inconsistent { location: Location, problem: Problem },
+}
