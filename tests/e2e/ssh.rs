@@ -191,7 +191,8 @@ impl Machines {
     }
 
     fn run_with_faults(&self, case: &str) -> Run {
-        self.start_run(case, FAULTS, &format!("{TEST} --rate 50 --time-limit 60s"))
+        // The run must go on if a test makes its nodes crash, for example by filling their disks.
+        self.start_run(case, FAULTS, &format!("{TEST} --rate 50 --time-limit 60s --fail-fast=false"))
     }
 
     /// Starts `test` with four long faults, and waits until all are applied.
