@@ -191,8 +191,7 @@ impl Machines {
     }
 
     fn run_with_faults(&self, case: &str) -> Run {
-        // The run must go on if a test makes its nodes crash, for example by filling their disks.
-        self.start_run(case, FAULTS, &format!("{TEST} --rate 50 --time-limit 60s --fail-fast=false"))
+        self.start_run(case, FAULTS, &format!("{TEST} --rate 50 --time-limit 60s"))
     }
 
     /// Starts `test` with four long faults, and waits until all are applied.
@@ -454,7 +453,8 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
     for filled in on_all(&format!("cat /dev/zero > {}/filling", machines.directory())) {
         filled.expect_words(&["No space left"]);
     }
-    run.kill();
+    // A machine with a full disk counts as lost, which ends the run.
+    assert_eq!(run.supervisor.wait().unwrap().code(), Some(ENVIRONMENT));
     heal(&run, case);
     on_all(&format!("rm {}/filling", machines.directory()));
 

@@ -137,5 +137,8 @@ fn a_success_from_the_cache_of_go_does_not_count() {
     fs::write(project.path().join("ping.sh"), "redis-cli -h db ping").unwrap();
     let line = "test --system . --seed 1 --time-limit 1s --rate 1 --nemesis none --";
     run(project.path(), &format!("{line} go test .")).expect_code(0);
+    run(project.path(), &format!("{line} sh go.sh")).expect_code(0);
+    // So the test has run: without its ping, the run is not valid.
+    fs::remove_file(project.path().join("ping.sh")).unwrap();
     run(project.path(), &format!("{line} sh go.sh")).expect_code(UNKNOWN).expect_words(&["received no data"]);
 }

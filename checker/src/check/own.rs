@@ -113,7 +113,8 @@ fn unexplained_absence(
 /// Returns whether `operation` may be a read. A user's reads can have any name, such as `lookup`.
 fn may_be_read(operation: &Operation<'_>) -> bool {
     const UPDATES: [&str; 7] = ["del", "delete", "release", "remove", "renew", "revoke", "unlock"];
-    is_read(operation.f()) || operation.value().is_nil() && !UPDATES.contains(&operation.f())
+    let is_update = operation.f().to_lowercase().split(['-', '_']).any(|word| UPDATES.contains(&word));
+    is_read(operation.f()) || operation.value().is_nil() && !is_update
 }
 
 impl Checker for Arc<dyn Checker> {

@@ -251,6 +251,9 @@ pub struct RequestedFaults {
     pub ids: Vec<u64>,
     /// Whether the run is unknown unless it is covered.
     pub is_required: bool,
+    /// Whether a list of faults has chosen its time, rather than the seed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_listed: bool,
     /// Why the plan has no such fault, if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out: Option<String>,

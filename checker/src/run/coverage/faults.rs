@@ -50,11 +50,13 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
 }
 
 /// A kill is meant to lose acknowledged writes. If the node is back before there is one, it has only started late.
+/// A listed kill may be aimed at the start-up, though.
 fn only_early_kills(run: &Run<'_>) -> Option<Gap> {
     let first_success_ns = run.first_success_ns()?;
     let is_early_kill =
         |fault: &AppliedFault| fault.kind == "kill" && fault.undo_ns.is_some_and(|ns| ns < first_success_ns);
-    let requested = run.planned.faults.iter().find(|requested| requested.is_required)?;
+    let requested =
+        run.planned.faults.iter().find(|requested| requested.is_required && !requested.is_listed)?;
     (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_kill)).then(|| Gap::Fault {
         name: requested.name.clone(),
         is_required: true,

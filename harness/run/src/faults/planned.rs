@@ -100,6 +100,7 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
         name: format!("fault {id} ({})", timed.fault.family()),
         ids: vec![id],
         is_required: !timed.optional && !is_named("none"),
+        is_listed: true,
         left_out: None,
     });
     let mut requested: Vec<RequestedFaults> = listed.collect();
@@ -120,6 +121,7 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
             name: format!("the fault `{kind}`"),
             ids: of_kind.map(|(fault, _)| fault.id).collect(),
             is_required: is_named("all") || is_named(&kind.to_string()),
+            is_listed: false,
             left_out: plan
                 .left_out
                 .iter()
@@ -135,6 +137,7 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
                 name: format!("the fault `{family}`"),
                 ids,
                 is_required: true,
+                is_listed: !config.faults.0.is_empty(),
                 left_out: None,
             });
         }
