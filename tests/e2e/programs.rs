@@ -307,6 +307,9 @@ fn a_lost_key_is_not_valid_for_a_model_that_skips_failed_operations() {
         check(&option).expect_code(INVALID);
         check(&format!("--outcome {status}=fail")).expect_code(0);
     }
-    write_history(directory.path(), [put, json!({"f": "lookup", "key": "x", "status": "404"})].iter());
-    check("--allow-vacuous").expect_code(UNKNOWN).expect_words(&["a lookup failed with 404"]);
+    write_history(
+        directory.path(),
+        [put, json!({"f": "lookup-release", "key": "x", "status": "404"})].iter(),
+    );
+    check("--allow-vacuous").expect_code(UNKNOWN).expect_words(&["a lookup-release failed with 404"]);
 }

@@ -113,7 +113,8 @@ fn unexplained_absence(
 /// Returns whether `operation` may be a read. A user's reads can have any name, such as `lookup`.
 fn may_be_read(operation: &Operation<'_>) -> bool {
     const UPDATES: [&str; 7] = ["del", "delete", "release", "remove", "renew", "revoke", "unlock"];
-    let is_update = operation.f().to_lowercase().split(['-', '_']).any(|word| UPDATES.contains(&word));
+    let is_update =
+        operation.f().to_lowercase().split(['-', '_']).next().is_some_and(|verb| UPDATES.contains(&verb));
     is_read(operation.f()) || operation.value().is_nil() && !is_update
 }
 
