@@ -122,14 +122,14 @@ fn operations_are_counted_before_during_and_after_the_faults() {
 fn a_kill_must_come_when_there_is_something_to_lose() {
     let reasons = |from, is_listed| {
         let run = Run::default().load(|_, ms| (from..500).contains(&ms)).requested(1, true);
-        let mut run = run.fault(1, (from, 500), [true; 2]);
+        let mut run = run.ok("read", (1, 2)).fault(1, (from, 500), [true; 2]);
         run.faults[0].is_listed = is_listed;
         for event in run.events.iter_mut().filter(|event| event.f == "partition") {
             event.f = "kill".into();
         }
         run.ended().reasons()
     };
-    assert!(reasons(5, false).contains("over before any operation had succeeded"));
+    assert!(reasons(5, false).contains("over before any write had succeeded"));
     assert_eq!([reasons(100, false), reasons(5, true)], ["", ""]);
 }
 

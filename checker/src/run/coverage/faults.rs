@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::run::{Run, count};
+use labrys_history::is_read;
+
+use super::run::{Run, count, is_ok};
 use crate::support::spans::{merged, overlaps, span};
 use crate::types::account::{FaultCoverage, Gap, Missed};
 use crate::types::observer::{AppliedFault, Observation, RequestedFaults};
@@ -52,9 +54,10 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
 /// A kill is meant to lose acknowledged writes. If the node is back before there is one, it has only started late.
 /// A listed kill may be aimed at the start-up, though.
 fn only_early_kills(run: &Run<'_>) -> Option<Gap> {
-    let first_success_ns = run.first_success_ns()?;
+    let writes = run.operations.iter().filter(|it| is_ok(it) && !is_read(it.f()));
+    let first_write_ns = writes.filter_map(|it| it.completion().time_ns()).min()?;
     let is_early_kill =
-        |fault: &AppliedFault| fault.kind == "kill" && fault.undo_ns.is_some_and(|ns| ns < first_success_ns);
+        |fault: &AppliedFault| fault.kind == "kill" && fault.undo_ns.is_some_and(|ns| ns < first_write_ns);
     let requested =
         run.planned.faults.iter().find(|requested| requested.is_required && !requested.is_listed)?;
     (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_kill)).then(|| Gap::Fault {
@@ -62,7 +65,7 @@ fn only_early_kills(run: &Run<'_>) -> Option<Gap> {
         is_required: true,
         why: Missed::NoEffect {
             applied: run.faults.len() as u64,
-            evidence: "it was over before any operation had succeeded; try a longer --time-limit".to_owned(),
+            evidence: "it was over before any write had succeeded; try a longer --time-limit".to_owned(),
         },
     })
 }
