@@ -55,7 +55,7 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
 /// A listed kill may be aimed at the start-up, though.
 fn only_early_kills(run: &Run<'_>) -> Option<Gap> {
     let writes = run.operations.iter().filter(|it| is_ok(it) && !is_read(it.f()));
-    let first_write_ns = writes.filter_map(|it| it.completion().time_ns()).min()?;
+    let first_write_ns = writes.filter_map(|it| it.completion().time_ns()).min().or(run.first_success_ns())?;
     let is_early_kill =
         |fault: &AppliedFault| fault.kind == "kill" && fault.undo_ns.is_some_and(|ns| ns < first_write_ns);
     let requested =
