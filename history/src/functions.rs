@@ -59,7 +59,8 @@ pub(crate) fn stores_argument(f: &str) -> bool {
 }
 
 /// Returns whether the built-in models expect no result from `f`, other than an acknowledgement.
-pub(crate) fn is_update(f: &str) -> bool {
+#[must_use]
+pub fn is_update(f: &str) -> bool {
     stores_argument(f) || matches!(f, "add" | "increment" | "decrement" | "delete" | "release")
 }
 

@@ -56,7 +56,7 @@ pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
 pub use formats::Format;
 pub use formats::csv::{NULL_WORDS, separator};
-pub use functions::{FUNCTIONS, MicroOp, is_read, only_returns};
+pub use functions::{FUNCTIONS, MicroOp, is_read, is_update, only_returns};
 pub use history::{Completion, History, Operation};
 pub use items::Items;
 pub use json::with_exact_numbers;

@@ -460,6 +460,19 @@ impl<'a> Reader<'a> {
         self.warnings.push(Diagnostic::new(offset, message));
     }
 
+    /// Makes the extra field `result` the value of each success that has no other. Our recorders write a counter's total in that way.
+    fn apply_results(&mut self) {
+        for (event, origin) in self.raw.events.iter_mut().zip(&mut self.raw.origins) {
+            if event.kind == EventKind::Ok
+                && event.value.is_nil()
+                && let Some(result) = event.take_field("result")
+            {
+                event.value = result;
+                (origin.recorded.result, origin.recorded.result_field) = (true, true);
+            }
+        }
+    }
+
     /// Orders the pushed events and records, and normalizes them for the models.
     fn finish(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
         let options = self.options;
@@ -469,6 +482,12 @@ impl<'a> Reader<'a> {
             self.is_verbatim || (embedded.has_metadata || options.keep_fields) && options.fields.is_empty();
         if matches!(format, Format::JsonLines | Format::Edn) && self.has_extras && !keeps_extras {
             self.apply_extras(if embedded.has_metadata { Format::Edn } else { format })?;
+        } else if format == Format::JsonLines
+            && self.has_extras
+            && !self.is_verbatim
+            && !embedded.has_metadata
+        {
+            self.apply_results();
         }
         if self.unknown.is_some() {
             return Ok(OrderBy::Record);

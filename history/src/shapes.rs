@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::diagnostic::{Diagnostic, visible};
-use crate::functions::{is_update, stores_argument};
+use crate::functions::{is_read, is_update, stores_argument};
 use crate::order::Origin;
 use crate::{Event, EventKind, FOUND, Part, ReadOptions, Text, Value};
 
@@ -35,6 +35,8 @@ struct Shape {
     result_field: Presence,
     success: Presence,
     echo: Presence,
+    /// The offset of the first update whose `result` is a number that equals its argument.
+    possible_total: Option<usize>,
     /// By the model's fields that the operation has, one bit for each. A conditional write may be acknowledged although a plain one is not.
     acknowledgements: BTreeMap<u32, Presence>,
 }
@@ -45,10 +47,18 @@ pub(crate) struct Shapes {
     functions: BTreeMap<Text, Shape>,
     /// A write whose `expected` is null lacks this.
     no_expected: Presence,
+    /// Whether some read has returned a number, as those of a counter do.
+    reads_numbers: bool,
 }
 
 pub(crate) fn says_ok(value: &Value) -> bool {
     value.as_text().is_some_and(|text| text.eq_ignore_ascii_case("ok"))
+}
+
+pub(crate) fn ambiguous_total(f: &str) -> String {
+    format!(
+        "this {f} returned its own argument. If it returns nothing, record null as the result. If that number is a counter's new value, add --function {f}={f}-and-get"
+    )
 }
 
 fn is_empty(value: &Value) -> bool {
@@ -93,6 +103,15 @@ impl Shapes {
             return;
         }
         shape.result.add(recorded.result, origin);
+        if result.as_int().is_some() {
+            self.reads_numbers |= is_read(f) || f.ends_with("-and-get");
+            if matches!(&**f, "add" | "increment" | "decrement")
+                && recorded.result_field
+                && result == argument
+            {
+                shape.possible_total.get_or_insert(origin.offset);
+            }
+        }
         if !recorded.expected || matches!(&**f, "put" | "write") {
             self.no_expected.add(!recorded.expected, origin);
         }
@@ -128,12 +147,18 @@ impl Shapes {
             "has null in `expected`. If it needs an absent key, it is a cas",
         )];
         for (f, shape) in &self.functions {
+            // The `add` of a set may return its element.
+            if (f != "add" || self.reads_numbers)
+                && let Some(offset) = shape.possible_total
+            {
+                return Err(Diagnostic::new(offset, ambiguous_total(f)));
+            }
             rules.extend([
-(&**f, shape.success, "has no status, although others say that they succeeded. Record the outcome of each"),
-(f, shape.late_argument, "may have taken effect, but has no argument. Record that in the invocation"),
-(f, shape.result_field, "has no `result`, although others have one. Record it, as null if there is none"),
-(f, shape.echo, "returned nothing, and another returned its argument, which may be the previous value. Leave out that result"),
-]);
+                (&**f, shape.success, "has no status, although others say that they succeeded. Record the outcome of each"),
+                (f, shape.late_argument, "may have taken effect, but has no argument. Record that in the invocation"),
+                (f, shape.result_field, "has no `result`, although others have one. Record it, as null if there is none"),
+                (f, shape.echo, "returned nothing, and another returned its argument, which may be the previous value. Leave out that result"),
+            ]);
             for (fields, presence) in &shape.acknowledgements {
                 let is_seen =
                     shape.acknowledgements.iter().any(|(fewer, it)| it.is_seen && fewer & !fields == 0);

@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"os"
 	"reflect"
+	"regexp"
 	"sort"
 	"strconv"
 	"strings"
@@ -120,6 +121,11 @@ func (op *Pending) Fail(reason ...any) { op.complete("fail", nil, reason) }
 // Without one, Unknown does nothing if the operation already has an outcome, so `defer op.Unknown()` is safe.
 func (op *Pending) Unknown(reason ...any) { op.complete("info", nil, reason) }
 
+var (
+	counterUpdate = regexp.MustCompile(`(?i)^(add|incr|increment|decr|decrement)$`)
+	integer       = regexp.MustCompile(`^-?[0-9]+$`)
+)
+
 func (op *Pending) complete(kind string, value any, reasons []any) {
 	op.history.mutex.Lock()
 	defer op.history.mutex.Unlock()
@@ -130,6 +136,11 @@ func (op *Pending) complete(kind string, value any, reasons []any) {
 		op.refuse("it already has an outcome")
 	}
 	op.isDone = true
+	// In "value", a total that equals the argument would pass for no result.
+	if _, isSet := op.fields[`"result"`]; !isSet && counterUpdate.MatchString(op.f) && integer.MatchString(op.encode(value)) {
+		op.set("result", value)
+		value = nil
+	}
 	op.record(kind, value, reasonOf(reasons))
 	// An operation with an unknown outcome keeps its process forever.
 	if kind != "info" && !op.history.hasNamedProcesses {

@@ -17,6 +17,7 @@ public final class Scenario {
             Map.of("b", 1, "a", Map.of()), Map.of(1, "a", "1", "b"), Map.of("$set", 1), Set.of(2, 1),
         };
         for (Object value : values) history.operation("write", value, value).ok(value);
+        history.operation("add", "n", 1).ok(2);
         try (var op = history.operation("put", "x", "a", Map.of("version", 1, "if_match", "e"))) {
             op.set("etag", "f");
             op.ok("a");

@@ -4,7 +4,7 @@
 const fs = require("node:fs");
 
 const RESERVED = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
-const COUNTER_UPDATE = /^(incr|increment|decr|decrement)$/i;
+const COUNTER_UPDATE = /^(add|incr|increment|decr|decrement)$/i;
 const MAX_DEPTH = 100;
 const HALF_OF_A_PAIR = /\p{Surrogate}/gu;
 
@@ -41,11 +41,16 @@ class History {
       throw error;
     } finally {
       state.isOpen = false;
-      // In `value` alone, a total that equals the argument would pass for no result.
-      const total = state.hasResult ? state.result : returned;
-      const isTotal = state.outcome === "ok" && COUNTER_UPDATE.test(f) && (Number.isInteger(total) || typeof total === "bigint");
-      if (isTotal && !state.fields.has("result")) state.fields.set("result", total);
-      checked(() => this.#record(state.outcome, head, resultOf(state, returned), state.error, state.fields));
+      checked(() => {
+        let result = resultOf(state, returned);
+        const isTotal = (state.hasResult || returned !== undefined) && (Number.isInteger(result) || typeof result === "bigint");
+        // In `value`, a total that equals the argument would pass for no result.
+        if (isTotal && COUNTER_UPDATE.test(f) && !state.fields.has("result")) {
+          state.fields.set("result", result);
+          result = null;
+        }
+        this.#record(state.outcome, head, result, state.error, state.fields);
+      });
       // An operation with an unknown outcome keeps its process forever.
       if (state.outcome !== "info" && !this.#hasNamedProcesses) this.#free.push(process);
     }

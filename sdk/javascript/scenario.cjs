@@ -10,6 +10,7 @@ async function scenario() {
     { b: 1, a: {} }, new Map([[1, "a"], ["1", "b"]]), { $set: 1 }, new Set([2, 1]),
   ];
   for (const value of values) await history.operation("write", { key: value, value }, () => {});
+  await history.operation("add", { key: "n", value: 1 }, () => 2);
   await history.operation("put", { key: "x", value: "a", version: 1, if_match: "e" }, (op) => op.set("etag", "f"));
   await history.operation("read", { key: "x" }, async () => {
     await history.operation("cas", { key: "x", value: ["a", "b"] }, (op) => {

@@ -12,6 +12,8 @@ for value in [
 ]:
     with history.operation("write", value, value):
         pass
+with history.operation("add", "n", 1) as op:
+    op.result = 2
 with history.operation("put", "x", "a", version=1, if_match="e") as op:
     op["etag"] = "f"
 with history.operation("read", "x") as outer:

@@ -116,6 +116,25 @@ class Recorded(unittest.TestCase):
             self.assertRaisesRegex(labrys.Error, "increment-and-get", check, self.history, "counter")
             self.assertEqual(validity(self.history, "counter", function="increment=increment-and-get"), expected)
 
+    def test_a_total_is_not_taken_for_the_missing_argument(self):
+        for total in [1, 2, 3]:
+            with self.history.operation("increment", "x") as op:
+                op.result = total
+        self.assertEqual(validity(self.history, "counter", function="increment=increment-and-get"), "valid")
+
+    def test_a_model_of_the_user_gets_the_total(self):
+        class Counter:
+            initial = 0
+
+            def step(self, state, op):
+                if op.result == state + op.value:
+                    yield op.result
+
+        for total in [1, 2]:
+            with self.history.operation("add", "x", 1) as op:
+                op.result = total
+        self.assertEqual(validity(self.history, Counter), "valid")
+
     def test_bytes_are_refused_with_a_hint(self):
         with self.assertRaisesRegex(TypeError, r"read.* b'1'.*value\.decode\(\)"):
             with self.history.operation("read", "x") as op:

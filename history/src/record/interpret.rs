@@ -63,9 +63,7 @@ impl Interpreter<'_> {
             && matches!(result, Some(Value::Int(_)))
             && result == value
         {
-            return Err(format!(
-                "this {f} returned a number. If that is a counter's new value, add --function {f}={f}-and-get"
-            ));
+            return Err(crate::shapes::ambiguous_total(&f));
         }
         if f == "append"
             && is_ours

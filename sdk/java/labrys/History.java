@@ -16,6 +16,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 
@@ -28,6 +29,7 @@ public final class History {
     private static final Set<String> RESERVED = Set.of("index", "time_ns", "process", "kind", "f", "key", "value", "error");
     private static final Set<Class<?>> LITERALS =
         Set.of(Boolean.class, Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
+    private static final Pattern COUNTER_UPDATE = Pattern.compile("(?i)add|incr|increment|decr|decrement");
     private static final int MAX_DEPTH = 100;
 
     private final FileOutputStream file;
@@ -119,6 +121,11 @@ public final class History {
             synchronized (History.this) {
                 if (isDone) throw refuse("it already has an outcome");
                 isDone = true;
+                // In "value", a total that equals the argument would pass for no result.
+                if (value instanceof Number && COUNTER_UPDATE.matcher(f).matches() && !fields.containsKey(encode("result"))) {
+                    fields.put(encode("result"), encode(value));
+                    value = null;
+                }
                 record(kind, value, error instanceof Throwable ? wellFormed(error.toString()) : error);
                 // An operation with an unknown outcome keeps its process forever.
                 if (!kind.equals("info") && !hasNamedProcesses) idle.push(process);

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from typing import Any, NoReturn
 
 _RESERVED = frozenset("index time_ns process kind f key value error".split())
-_COUNTER_UPDATES = ("increment", "incr", "decrement", "decr")
+_COUNTER_UPDATES = ("add", "increment", "incr", "decrement", "decr")
 _MAX_DEPTH = 100
 _UNSET: Any = object()
 
@@ -165,10 +165,10 @@ class Operation:
             self._refuse("only a successful operation has a result. Put it into the error, or into an extra field")
         if exception is not None and self._outcome == "ok":
             self._outcome, self._error = "info", exception
-        if self._outcome == "ok" and str(self._f).lower() in _COUNTER_UPDATES and type(self._result) is int:
-            # In `value` alone, a total that equals the argument would pass for no result.
-            self._result_fields.setdefault("result", self._result)
         has_value = self._outcome == "ok" or self._result is not _UNSET
+        if type(self._result) is int and str(self._f).lower() in _COUNTER_UPDATES and "result" not in self._result_fields:
+            # In `value`, a total that equals the argument would pass for no result.
+            self._result_fields["result"], has_value = self._result, False
         self._record(self._outcome, self.result if has_value else None, self._result_fields)
         if self._outcome != "info":  # After an unknown outcome, the thread continues as a new process.
             self._free.append(process)

@@ -31,6 +31,7 @@ func scenario() {
 	} {
 		history.Begin("write", value, value).Ok(value)
 	}
+	history.Begin("add", "n", 1).Ok(2)
 	op := history.Begin("put", "x", "a", labrys.Fields{"version": 1, "if_match": "e"})
 	op.Set("etag", "f")
 	op.Ok("a")
