@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use labrys_checker::coverage::{Coverage, FaultCoverage, Tally};
-use labrys_checker::observer::{AssertionOutcome, Observation, observations};
+use labrys_checker::observer::{AssertionOutcome, CommandProblem, Observation, observations};
 
 use crate::describe::{count, display_name, plural};
 use crate::facts::Facts;
@@ -55,13 +55,40 @@ fn faults_on_group(coverage: &Coverage, group: &str, nodes: &[String]) -> String
     format!("faults on {}: {families}", display_name(group))
 }
 
+/// How the executions of one command have ended.
+#[derive(Default)]
+struct Executions {
+    passed: u64,
+    failed: u64,
+    unknown: u64,
+}
+
+impl Executions {
+    fn add(&mut self, problems: &[CommandProblem]) {
+        if problems.is_empty() {
+            self.passed += 1;
+        } else if problems.iter().any(|problem| matches!(problem, CommandProblem::Failed(_))) {
+            self.failed += 1;
+        } else {
+            self.unknown += 1;
+        }
+    }
+
+    fn text(&self) -> String {
+        let Executions { passed, failed, unknown } = self;
+        match unknown {
+            0 => format!("{passed} of {} passed", passed + failed),
+            _ => format!("{passed} passed, {failed} failed, {unknown} unknown"),
+        }
+    }
+}
+
 /// Returns the name, the kind and the outcome of each command and each assertion.
 pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
-    let (mut commands, mut assertions) = (BTreeMap::<_, (u64, u64)>::new(), BTreeMap::new());
+    let (mut commands, mut assertions) = (BTreeMap::<_, Executions>::new(), BTreeMap::new());
     for (_, seen) in observations(facts.inputs.history) {
         if let Observation::Command { name, problems, .. } = seen {
-            let (passed, all) = commands.entry(name).or_default();
-            (*passed, *all) = (*passed + u64::from(problems.is_empty()), *all + 1);
+            commands.entry(name).or_default().add(&problems);
         } else if let Observation::Assertion { name, kind, outcome } = seen {
             let worst = assertions.entry((name, kind)).or_insert(outcome);
             *worst = outcome.max(*worst);
@@ -73,9 +100,8 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
         AssertionOutcome::Held => "held",
         AssertionOutcome::Failed => "failed",
     };
-    let commands = commands
-        .into_iter()
-        .map(|(name, (passed, all))| [name, "command".to_owned(), format!("{passed} of {all} passed")]);
+    let commands =
+        commands.into_iter().map(|(name, executions)| [name, "command".to_owned(), executions.text()]);
     commands
         .chain(assertions.into_iter().map(|((name, kind), outcome)| [name, kind, text(outcome).to_owned()]))
         .collect()

@@ -311,5 +311,7 @@ fn a_lost_key_is_not_valid_for_a_model_that_skips_failed_operations() {
         directory.path(),
         [put, json!({"f": "lookup-release", "key": "x", "status": "404"})].iter(),
     );
-    check("--allow-vacuous").expect_code(UNKNOWN).expect_words(&["a lookup-release failed with 404"]);
+    check("--allow-vacuous")
+        .expect_code(UNKNOWN)
+        .expect_words(&["a lookup-release failed with 404", "--outcome 404=fail"]);
 }

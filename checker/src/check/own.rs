@@ -99,10 +99,13 @@ fn unexplained_absence(
     if as_reads.is_ok_and(|verdict| verdict.validity == Validity::Valid) {
         return None;
     }
-    let remedy = if is_read(f) && !is_run(history, spec) {
-        format!("add {}", argument("outcome", &format!("{error}=not-found")))
-    } else {
+    let outcome = |name| argument("outcome", &format!("{error}={name}"));
+    let remedy = if is_run(history, spec) {
         "record null as the result".to_owned()
+    } else if is_read(f) {
+        format!("add {}", outcome("not-found"))
+    } else {
+        format!("record null as the result. If no read fails in this way, add {}", outcome("fail"))
     };
     Some(format!(
         "a key may have been lost: a {f} failed with {error}, and the model does not get failed operations. If that is a read of \

@@ -46,7 +46,7 @@ impl ExcusedError {
     /// Adds it to a list of distinct errors. O(n).
     pub fn add_to(self, errors: &mut Vec<ExcusedError>) {
         match errors.iter_mut().find(|other| other.kind == self.kind) {
-            Some(same) => same.count += self.count,
+            Some(same) => same.count = same.count.saturating_add(self.count),
             None => errors.push(self),
         }
     }

@@ -239,6 +239,9 @@ pub struct Planned {
     pub client_nodes: Vec<String>,
     /// The requested faults.
     pub faults: Vec<RequestedFaults>,
+    /// The ids of the faults that stop a node at a time that the seed has chosen. A listed fault may be aimed at the start-up instead.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub random_crashes: Vec<u64>,
 }
 
 /// A fault of a list, or a kind of fault such as `kill:leader`. It is covered if one of its faults takes effect.
@@ -251,9 +254,6 @@ pub struct RequestedFaults {
     pub ids: Vec<u64>,
     /// Whether the run is unknown unless it is covered.
     pub is_required: bool,
-    /// Whether a list of faults has chosen its time, rather than the seed.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_listed: bool,
     /// Why the plan has no such fault, if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out: Option<String>,

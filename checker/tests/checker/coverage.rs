@@ -17,6 +17,7 @@ const END: u64 = 60_000;
 struct Run {
     events: Vec<Event>,
     faults: Vec<RequestedFaults>,
+    random_crashes: Vec<u64>,
 }
 
 impl Run {
@@ -85,7 +86,12 @@ impl Run {
     }
 
     fn history(self) -> History {
-        let planned = Planned { failover_ms: 1000, faults: self.faults.clone(), ..Planned::default() };
+        let planned = Planned {
+            failover_ms: 1000,
+            faults: self.faults.clone(),
+            random_crashes: self.random_crashes.clone(),
+            ..Planned::default()
+        };
         let run = self.add(0, Observation::Planned(planned).draft());
         in_order(run.add(2 * END, Observation::RunEnded.draft()).events)
     }
@@ -119,18 +125,22 @@ fn operations_are_counted_before_during_and_after_the_faults() {
 }
 
 #[test]
-fn a_kill_must_come_when_there_is_something_to_lose() {
-    let reasons = |from, is_listed| {
-        let run = Run::default().load(|_, ms| (from..500).contains(&ms)).requested(1, true);
-        let mut run = run.ok("read", (1, 2)).fault(1, (from, 500), [true; 2]);
-        run.faults[0].is_listed = is_listed;
-        for event in run.events.iter_mut().filter(|event| event.f == "partition") {
-            event.f = "kill".into();
-        }
-        run.ended().reasons()
-    };
-    assert!(reasons(5, false).contains("over before any write had succeeded"));
-    assert_eq!([reasons(100, false), reasons(5, true)], ["", ""]);
+fn a_crash_must_come_when_there_is_something_to_lose() {
+    for (read, write) in [("read", "write"), ("lookup", "write"), ("lookup", "save"), ("read", "save")] {
+        let reasons = |from, random_crashes| {
+            let run = Run { random_crashes, ..Run::default() }.load(|_, ms| (from..500).contains(&ms));
+            let mut run = run.requested(1, true).ok("read", (1, 2)).fault(1, (from, 500), [true; 2]).ended();
+            for event in run.events.iter_mut().filter(|event| event.process.is_client()) {
+                event.f = if event.f == "read" { read } else { write }.into();
+            }
+            run.reasons()
+        };
+        assert!(
+            reasons(5, vec![1]).contains(&format!("over before any `{write}` had succeeded")),
+            "{read}, {write}"
+        );
+        assert_eq!([reasons(100, vec![1]), reasons(5, vec![])], ["", ""], "{read}, {write}");
+    }
 }
 
 #[test]

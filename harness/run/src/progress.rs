@@ -65,7 +65,7 @@ impl fmt::Display for Progress {
         let faults = if self.faults.is_empty() { "none".to_owned() } else { self.faults.join("; ") };
         // A command as the workload has no operations to count.
         if self.ok + self.fail + self.info == 0 {
-            return write!(formatter, "{}  faults: {faults}", self.phase);
+            return write!(formatter, "{:>3} s  {}  faults: {faults}", self.elapsed.as_secs(), self.phase);
         }
         write!(
             formatter,

@@ -1,8 +1,8 @@
 //! Which faults took effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_history::is_read;
+use labrys_history::{MicroOp, Operation, is_read, is_update};
 
 use super::run::{Run, count, is_ok};
 use crate::support::spans::{merged, overlaps, span};
@@ -47,27 +47,52 @@ pub(super) fn gaps(run: &Run<'_>) -> Vec<Gap> {
         .iter()
         .filter_map(gap)
         .chain(none_during_operations(run))
-        .chain(only_early_kills(run))
+        .chain(only_early_crashes(run))
         .collect()
 }
 
-/// A kill is meant to lose acknowledged writes. If the node is back before there is one, it has only started late.
-/// A listed kill may be aimed at the start-up, though.
-fn only_early_kills(run: &Run<'_>) -> Option<Gap> {
-    let writes = run.operations.iter().filter(|it| is_ok(it) && !is_read(it.f()));
-    let first_write_ns = writes.filter_map(|it| it.completion().time_ns()).min().or(run.first_success_ns())?;
-    let is_early_kill =
-        |fault: &AppliedFault| fault.kind == "kill" && fault.undo_ns.is_some_and(|ns| ns < first_write_ns);
-    let requested =
-        run.planned.faults.iter().find(|requested| requested.is_required && !requested.is_listed)?;
-    (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_kill)).then(|| Gap::Fault {
+/// A crash is meant to lose acknowledged writes. If the node is back before there is one, it has only started late.
+fn only_early_crashes(run: &Run<'_>) -> Option<Gap> {
+    let requested = run.planned.faults.iter().find(|requested| requested.is_required)?;
+    let (first_write_ns, f) = first_write(run)?;
+    let is_early_crash = |fault: &AppliedFault| {
+        fault.id.is_some_and(|id| run.planned.random_crashes.contains(&id))
+            && fault.undo_ns.is_some_and(|ns| ns < first_write_ns)
+    };
+    (run.faults.iter().any(took_effect) && run.faults.iter().all(is_early_crash)).then(|| Gap::Fault {
         name: requested.name.clone(),
         is_required: true,
         why: Missed::NoEffect {
             applied: run.faults.len() as u64,
-            evidence: "it was over before any write had succeeded; try a longer --time-limit".to_owned(),
+            evidence: format!("it was over before any `{f}` had succeeded; try a longer --time-limit"),
         },
     })
+}
+
+/// Returns the end and the function of the first successful write. In a workload with names of its own, any function may be the one
+/// that writes, so this waits for each function of the main phase.
+fn first_write<'a>(run: &'a Run<'_>) -> Option<(u64, &'a str)> {
+    let first_success = |is_wanted: &dyn Fn(&Operation<'_>) -> bool| {
+        run.operations.iter().filter(|it| is_ok(it) && is_wanted(it)).map(|it| (span(it).1, it.f())).min()
+    };
+    first_success(&is_known_write).or_else(|| {
+        let recovery_ns = run.recovery.map_or(u64::MAX, |recovery| recovery.time_ns);
+        let main_phase = run.operations.iter().filter(|it| span(it).0 < recovery_ns);
+        let functions: BTreeSet<&str> = main_phase.map(|it| it.f()).collect();
+        let firsts = functions.into_iter().filter_map(|f| first_success(&|it| it.f() == f));
+        // A read counts only if nothing else has succeeded.
+        firsts.max_by_key(|(end_ns, f)| (!is_read(f), *end_ns))
+    })
+}
+
+fn is_known_write(operation: &Operation<'_>) -> bool {
+    match operation.f() {
+        "txn" => MicroOp::all_in(operation.value()).any(|step| step.f != "r"),
+        "acquire" | "create" => true,
+        // On an empty store, these leave nothing to lose.
+        "delete" | "release" => false,
+        f => is_update(f.trim_end_matches("-and-get")),
+    }
 }
 
 fn took_effect(fault: &AppliedFault) -> bool {

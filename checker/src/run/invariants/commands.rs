@@ -178,6 +178,9 @@ fn describe(command: &str, failure: &CommandFailure, phase: CommandPhase, follow
         CommandPhase::First | CommandPhase::Main | CommandPhase::Driving | CommandPhase::Retried => "",
     };
     match failure {
+        CommandFailure::Exit { code: 0, .. } => {
+            format!("`{command}` failed{when}: it exited with code 0, but its JUnit report has an error")
+        }
         CommandFailure::Exit { code, log } => {
             format!("`{command}` exited with code {code}{when}: {}", last_words(log))
         }

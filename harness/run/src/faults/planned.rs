@@ -90,7 +90,15 @@ pub fn announce(
         start_ms: milliseconds(start),
         client_nodes,
         faults,
+        random_crashes: random_crashes(config, plan),
     }))
+}
+
+fn random_crashes(config: &TestConfig, plan: &Plan) -> Vec<u64> {
+    if !config.faults.0.is_empty() || !config.sweep.points().is_empty() {
+        return Vec::new();
+    }
+    plan.schedule.faults.iter().filter(|it| it.fault.holds_down()).map(|it| it.id).collect()
 }
 
 /// Returns an entry for each listed fault or each kind of the plan, and one for each family that `--require-effect` names.
@@ -100,7 +108,6 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
         name: format!("fault {id} ({})", timed.fault.family()),
         ids: vec![id],
         is_required: !timed.optional && !is_named("none"),
-        is_listed: true,
         left_out: None,
     });
     let mut requested: Vec<RequestedFaults> = listed.collect();
@@ -121,7 +128,6 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
             name: format!("the fault `{kind}`"),
             ids: of_kind.map(|(fault, _)| fault.id).collect(),
             is_required: is_named("all") || is_named(&kind.to_string()),
-            is_listed: false,
             left_out: plan
                 .left_out
                 .iter()
@@ -137,7 +143,6 @@ fn requested_faults(config: &TestConfig, plan: &Plan) -> Result<Vec<RequestedFau
                 name: format!("the fault `{family}`"),
                 ids,
                 is_required: true,
-                is_listed: !config.faults.0.is_empty(),
                 left_out: None,
             });
         }

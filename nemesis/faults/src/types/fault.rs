@@ -222,6 +222,21 @@ impl<On: Stage> Fault<On> {
         }
     }
 
+    /// Returns whether the fault keeps its nodes down while it is active.
+    pub fn holds_down(&self) -> bool {
+        matches!(
+            self,
+            Fault::Kill { .. }
+                | Fault::Reboot { .. }
+                | Fault::PowerCut { .. }
+                | Fault::IoPoint { action: PointAction::Kill | PointAction::PowerCut, .. }
+                | Fault::Restart {
+                    data: RestartData::Empty | RestartData::Intact | RestartData::OtherVersion,
+                    ..
+                }
+        )
+    }
+
     /// Returns the I/O point at which it fires, if it has one.
     pub fn point(&self) -> Option<String> {
         match self {
@@ -336,21 +351,6 @@ impl Fault<Nodes> {
         nodes.sort_unstable();
         nodes.dedup();
         nodes
-    }
-
-    /// Returns whether the fault keeps its nodes down while it is active.
-    pub fn holds_down(&self) -> bool {
-        matches!(
-            self,
-            Fault::Kill { .. }
-                | Fault::Reboot { .. }
-                | Fault::PowerCut { .. }
-                | Fault::IoPoint { action: PointAction::Kill | PointAction::PowerCut, .. }
-                | Fault::Restart {
-                    data: RestartData::Empty | RestartData::Intact | RestartData::OtherVersion,
-                    ..
-                }
-        )
     }
 
     /// Returns the nodes whose data the fault corrupts or replaces, sorted.
