@@ -224,7 +224,9 @@ fn a_sweep_goes_on_past_known_violations() {
         waivers += &format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01\n");
         fs::write(service.join("waivers.toml"), &waivers).unwrap();
     }
-    assert_eq!(swept(&gate().expect_code(0))[1..], [0, 0]);
+    let passed = gate().expect_code(0);
+    assert_eq!(swept(&passed)[1..], [0, 0]);
+    assert!(passed.json()["summary"]["sweeps"]["a"]["excused_errors"].to_string().contains("still queued"));
 }
 
 #[requires("redis-server")]
@@ -344,4 +346,34 @@ fn a_known_violation_does_not_stand_for_the_rest_of_a_list_of_points() {
         fs::write(service.path().join("gate.toml"), format!("{GATE}\nsweep = {points:?}")).unwrap();
         run(service.path(), "gate gate.toml --seed 1 --test-count 1").expect_code(code);
     }
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_recovery_that_comes_too_late_is_not_valid() {
+    let service = service(ONCE);
+    let service = service.path();
+    fs::write(service.join("system.toml"), format!("{SYSTEM}\nroles.worker.port = 7000")).unwrap();
+    let start =
+        "mkdir $OLDPWD/started || sleep 12; redis-server --port 7000 --protected-mode no --dir $OLDPWD &";
+    let worker = service.join("worker.sh");
+    fs::write(&worker, format!("{start}\n{}", fs::read_to_string(&worker).unwrap())).unwrap();
+    fs::write(service.join("one.toml"), "sweep = ['kill after worker to db: LMOVE …']").unwrap();
+    checked_by("bash check.sh", service, "sim one.toml")
+        .expect_code(UNKNOWN)
+        .expect_words(&["too long to recover"]);
+    checked_by("bash check.sh", service, "sim one.toml --recovery-timeout 20s").expect_code(0);
+}
+
+#[requires("redis-server")]
+#[test]
+fn a_test_that_runs_only_once_meets_no_fault() {
+    let service = service(ONCE);
+    let report = "db INCR executions; [ $reply = 1 ] || skipped='<skipped/>'
+        echo \"<testsuite><testcase name='a'/><testcase name='b'>$skipped</testcase></testsuite>\" > $1/a.xml";
+    fs::write(service.path().join("test.sh"), format!("{TEST}\n{report}")).unwrap();
+    fs::write(service.path().join("gate.toml"), GATE).unwrap();
+    run(service.path(), "gate gate.toml --seed 1 --test-count 1")
+        .expect_code(UNKNOWN)
+        .expect_words(&["skips tests in its second execution"]);
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use labrys_checker::coverage::Gap;
+use labrys_checker::coverage::{ExcusedError, Gap};
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
 use labrys_checker::violation::{Violation, ViolationId};
 use labrys_common::config::TestConfig;
@@ -33,6 +33,9 @@ pub struct SweepProgress {
     pub left: u64,
     /// The run that shows each violation.
     pub runs: Vec<(ViolationId, PathBuf)>,
+    /// The distinct errors of tests that were excused, because they ran under a fault.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excused_errors: Vec<ExcusedError>,
 }
 
 /// For example `all 84 points tried`.
@@ -73,6 +76,9 @@ pub struct RunResult {
     /// The checks of an invalid run that are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<Violation>,
+    /// What the run did not test, as sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_covered: Vec<String>,
     /// Time from the start of the run to the event that completes the first violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detected_after_s: Option<f64>,
@@ -126,6 +132,7 @@ impl RunResult {
             has_missed_operations: objections == 1
                 && matches!(gaps[..], [Gap::NoFaultDuringOperations { .. }]),
             undecided: undecided.map(Violation::from).collect(),
+            not_covered: not_covered(verdict),
             seed: config.seed.0,
             validity: Some(verdict.validity),
             reason: deciding.map(|check| Violation::from(check).to_string()).unwrap_or_default(),
@@ -173,10 +180,43 @@ impl RunResult {
         self.undecided.push(Violation { id: ViolationId::of_checker(check), message: reason.to_owned() });
     }
 
+    /// Combines two results of one run. The worse one counts, with the violations of both, since only some may have a waiver.
+    pub fn merge(&mut self, mut other: RunResult) {
+        if (other.validity, other.violates.len()) > (self.validity, self.violates.len()) {
+            std::mem::swap(self, &mut other);
+        }
+        for (all, more) in [(&mut self.violates, other.violates), (&mut self.undecided, other.undecided)] {
+            for violation in more {
+                if all.iter().all(|known| known.id != violation.id) {
+                    all.push(violation);
+                }
+            }
+        }
+    }
+
     /// Returns whether the run has this verdict.
     pub fn is(&self, validity: Validity) -> bool {
         self.validity == Some(validity)
     }
+}
+
+/// Each state, node and fault gets a sentence that is the same in all runs, so that a gate can list what none has covered.
+fn not_covered(verdict: &Verdict) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for gap in verdict.coverage.iter().flat_map(|coverage| &coverage.gaps) {
+        if let Gap::StatesNotReached { states } = gap {
+            let alone = |state: &String| Gap::StatesNotReached { states: vec![state.clone()] }.to_string();
+            sentences.extend(states.iter().map(alone));
+        } else if let Gap::IdleNodes { nodes } = gap {
+            sentences
+                .extend(nodes.iter().map(|node| Gap::IdleNodes { nodes: vec![node.clone()] }.to_string()));
+        } else if let Gap::Fault { name, .. } = gap {
+            sentences.push(format!("{name} had no effect"));
+        } else if !gap.is_decisive() {
+            sentences.push(gap.to_string());
+        }
+    }
+    sentences
 }
 
 impl fmt::Display for RunResult {

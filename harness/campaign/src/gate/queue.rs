@@ -309,12 +309,13 @@ impl Queue {
             };
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
             let key = (campaign, run.seed);
-            match results.get(&key) {
-                None => on_result(&key.0, &run),
-                // If a run has two results, the worse one counts.
-                Some(known) if run.validity > known.validity => on_result(&key.0, &run),
-                Some(_) => continue,
+            let mut merged = results.get(&key).unwrap_or(&run).clone();
+            merged.merge(run);
+            let run = merged;
+            if results.get(&key) == Some(&run) {
+                continue;
             }
+            on_result(&key.0, &run);
             // The result counts even if the budget ends during the transfer.
             results.insert(key.clone(), run.clone());
             let Some(number) = archive else { continue };

@@ -1,6 +1,5 @@
 //! The results of a gate or of some of its shards, as stored in `gate.json`.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -140,8 +139,14 @@ impl Results {
         for (name, runs) in other.campaigns {
             let all = self.campaigns.entry(name).or_default();
             all.extend(runs);
-            all.sort_by_key(|run| (run.seed, Reverse(run.validity)));
-            all.dedup_by_key(|run| run.seed);
+            all.sort_by_key(|run| run.seed);
+            all.dedup_by(|later, kept| {
+                let is_same_run = later.seed == kept.seed;
+                if is_same_run {
+                    kept.merge(later.clone());
+                }
+                is_same_run
+            });
         }
         for (signature, reproduction) in other.reproductions {
             self.reproductions.entry(signature).or_insert(reproduction);

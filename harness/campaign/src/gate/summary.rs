@@ -43,6 +43,8 @@ pub struct Summary<'a> {
     undecided: BTreeMap<String, String>,
     /// The progress of each campaign's sweep, summed over all shards.
     sweeps: BTreeMap<&'a str, SweepProgress>,
+    /// What no valid run of a campaign has tested.
+    not_covered: BTreeMap<&'a str, Vec<&'a str>>,
     /// The number of runs that simulated campaigns have spent on real nodes.
     runs_on_real_nodes: usize,
     /// Number of further runs that were meant for real nodes, but could not start there.
@@ -195,6 +197,11 @@ impl<'a> Summary<'a> {
             not_seen,
             undecided,
             sweeps,
+            not_covered: results
+                .campaigns
+                .iter()
+                .map(|(name, runs)| (name.as_str(), never_covered(runs)))
+                .collect(),
             runs_on_real_nodes: count_runs(results, |run| run.is_on_real_nodes),
             not_started_on_real_nodes: count_runs(results, |run| run.has_not_started_on_real_nodes),
             missing_shards,
@@ -232,9 +239,7 @@ impl<'a> Summary<'a> {
                 self.not_started_on_real_nodes
             );
         }
-        for (campaign, swept) in &self.sweeps {
-            let _ = writeln!(text, "sweep of {campaign}: {swept}");
-        }
+        text.push_str(&self.coverage_text());
         for (signature, kind) in &self.violations {
             text.push_str(&kind.text(signature));
         }
@@ -301,6 +306,20 @@ impl<'a> Summary<'a> {
         }
     }
 
+    fn coverage_text(&self) -> String {
+        let mut text = String::new();
+        for (campaign, swept) in &self.sweeps {
+            let _ = writeln!(text, "sweep of {campaign}: {swept}");
+            let errors =
+                swept.excused_errors.iter().map(|error| format!("{} × {}", error.count, error.message));
+            text += &first_lines(&format!("excused in {campaign}"), &Vec::from_iter(errors));
+        }
+        for (campaign, sentences) in &self.not_covered {
+            text += &first_lines(&format!("not covered by {campaign}"), sentences);
+        }
+        text
+    }
+
     fn table(&self) -> String {
         let names = self.campaigns.keys().map(|name| name.chars().count());
         let width = names.chain(["campaign".len()]).max().unwrap_or_default();
@@ -327,9 +346,32 @@ fn sweeps(results: &Results) -> BTreeMap<&str, SweepProgress> {
             sum.tried = sum.tried.saturating_add(part.tried);
             sum.missed = sum.missed.saturating_add(part.missed);
             sum.left = sum.left.saturating_add(part.left);
+            part.excused_errors.iter().for_each(|error| error.clone().add_to(&mut sum.excused_errors));
+            // A wrong result is rarer than a lost connection, and should be shown first.
+            sum.excused_errors.sort_by_key(|error| error.count);
         }
     }
     sums
+}
+
+/// Returns a labelled line for each of the first few `sentences`, so that the summary fits on a screen.
+fn first_lines(label: &str, sentences: &[impl std::fmt::Display]) -> String {
+    const SHOWN: usize = 3;
+    let mut text = String::new();
+    for sentence in sentences.iter().take(SHOWN) {
+        let _ = writeln!(text, "{label}: {}", labrys_sanitize::text::line(sentence));
+    }
+    if sentences.len() > SHOWN {
+        let _ = writeln!(text, "{label}: {} more, in gate.json", sentences.len() - SHOWN);
+    }
+    text
+}
+
+/// Returns what every valid run has left untested.
+fn never_covered(runs: &[crate::RunResult]) -> Vec<&str> {
+    let valid = || runs.iter().filter(|run| run.is(Validity::Valid));
+    let is_in_all = |sentence: &&String| valid().all(|run| run.not_covered.contains(sentence));
+    valid().take(1).flat_map(|run| &run.not_covered).filter(is_in_all).map(String::as_str).collect()
 }
 
 fn count_runs(results: &Results, predicate: fn(&crate::RunResult) -> bool) -> usize {

@@ -65,6 +65,17 @@ fn exit_code(results: &Results) -> u8 {
 }
 
 #[test]
+fn the_summary_lists_what_no_run_has_covered() {
+    let lacking =
+        |seed, gaps: [&str; 2]| RunResult { not_covered: gaps.map(str::to_owned).into(), ..valid(seed) };
+    let results =
+        whole(vec![lacking(1, ["retry", "election"]), failed(2), lacking(3, ["election", "timeout"])], &[]);
+    let text = Summary::of(&results, Vec::new()).text();
+    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("not covered")).collect();
+    assert_eq!(lines, ["not covered by a: election"]);
+}
+
+#[test]
 fn signatures_ignore_keys_and_times() {
     let results = whole(vec![invalid(1, &["linearizable"]), invalid(2, &["linearizable"])], &[]);
     let summary = Summary::of(&results, Vec::new());
@@ -244,6 +255,18 @@ fn the_worse_of_two_results_counts() {
             joined.join(whole(vec![second.clone()], &[])).expect("the same gate");
             assert_eq!(joined.campaigns["a"], std::slice::from_ref(worse));
         }
+    }
+}
+
+#[test]
+fn a_waived_result_does_not_replace_a_new_violation_of_the_same_run() {
+    let attempt = |checker| whole(vec![invalid(1, &[checker])], &[("a/linearizable", 20)]);
+    for (first, second, code) in
+        [("linearizable", "linearizable", 0), ("linearizable", "set", 1), ("set", "linearizable", 1)]
+    {
+        let mut joined = attempt(first);
+        joined.join(attempt(second)).expect("the same gate");
+        assert_eq!(exit_code(&joined), code, "{first}, {second}");
     }
 }
 

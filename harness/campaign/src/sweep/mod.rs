@@ -107,7 +107,12 @@ impl State {
             )
         };
         let runs = self.reported.iter().flat_map(of_run).collect();
+        let mut excused_errors = Vec::new();
+        for coverage in self.verdicts.iter().filter_map(|it| it.coverage.as_ref()) {
+            coverage.excused_errors.iter().for_each(|error| error.clone().add_to(&mut excused_errors));
+        }
         SweepProgress {
+            excused_errors,
             tried: self.tried,
             missed: self.missed.len() as u64,
             left: self.pending.len() as u64,
@@ -161,6 +166,11 @@ impl Sweeper<'_> {
         }
         result.violates.sort_by_key(|violation| (self.limits.goes_on_after)(&violation.id));
         result.undecided = state.undecided.clone();
+        if result.is(Validity::Invalid) {
+            // No report has the gaps of such a sweep, but waivers may let it pass a gate.
+            let summed_up = self.summed_up(Verdict::of(Vec::new()), state);
+            result.not_covered = RunResult::of_verdict(self.config, &summed_up).not_covered;
+        }
         if result.is(Validity::Invalid) && self.why_undecided(state).is_some() {
             result.undecided.push(Violation::from(&check));
         }

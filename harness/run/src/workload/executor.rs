@@ -178,18 +178,21 @@ impl Executor {
         })
     }
 
-    /// Makes the result inconclusive if more tests are skipped after the faults than before. A test may skip
-    /// itself because its service has not recovered.
+    /// Makes the result inconclusive if, without a fault, more tests are skipped than at first. A test may skip itself because its
+    /// data exists already, or because its service has not recovered.
     fn compare_skips(&self, command: &Command, phase: CommandPhase, judgement: &mut Judgement) {
         let mut first_skips = lock(&self.first_skips);
-        if matches!(phase, CommandPhase::First | CommandPhase::Repeated) {
-            first_skips.insert(command.name.clone(), judgement.skipped_tests);
-        } else if phase == CommandPhase::Final
-            && first_skips.get(&command.name).is_some_and(|first| judgement.skipped_tests > *first)
-        {
-            judgement
-                .shortfall
-                .get_or_insert("skips tests after the recovery that it ran before the faults".to_owned());
+        let when = match phase {
+            CommandPhase::First => {
+                first_skips.insert(command.name.clone(), judgement.skipped_tests);
+                return;
+            }
+            CommandPhase::Repeated => "in its second execution",
+            CommandPhase::Final => "after the recovery",
+            CommandPhase::Main | CommandPhase::Driving | CommandPhase::Retried => return,
+        };
+        if first_skips.get(&command.name).is_some_and(|first| judgement.skipped_tests > *first) {
+            judgement.shortfall.get_or_insert(format!("skips tests {when} that it ran at first"));
         }
     }
 

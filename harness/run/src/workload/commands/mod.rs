@@ -50,6 +50,8 @@ pub(crate) struct Commands {
     is_over: AtomicBool,
     /// Whether a sweep has injected a fault and not yet checked the system afterwards.
     awaits_check: AtomicBool,
+    /// Whether a sweep has stopped because the system did not recover in time.
+    has_recovery_timed_out: AtomicBool,
     /// Whether the tests have run again after the last check.
     has_unchecked_work: AtomicBool,
 }
@@ -113,6 +115,7 @@ impl Commands {
             executor: Executor::new(config, cluster, working_directory),
             is_over: AtomicBool::new(false),
             awaits_check: AtomicBool::new(false),
+            has_recovery_timed_out: AtomicBool::new(false),
             has_unchecked_work: AtomicBool::new(false),
         }))
     }
@@ -276,6 +279,14 @@ impl Commands {
 
     /// Runs the commands that follow the recovery, one after another.
     pub async fn finish(&self) -> Result<()> {
+        if self.has_recovery_timed_out.load(Ordering::Relaxed) {
+            let how = "could not go on, because the system took too long to recover. If it needs so long, raise --recovery-timeout";
+            self.executor.record_undecided(
+                self.config.command.join(" "),
+                CommandPhase::Final,
+                how.to_owned(),
+            )?;
+        }
         // A sweep has already checked the system after each point, unless the last recovery timed out.
         if self.config.sweep == Sweep::OFF || self.awaits_check.load(Ordering::Relaxed) {
             self.judge(0).await?;

@@ -42,8 +42,11 @@ impl Commands {
             let ended = self.run_with(fault, turn, nemesis, history).await?;
             self.is_over.fetch_or(ended.has_timed_out, Ordering::Relaxed);
             match wait_until_recovered(&self.cluster, self.config.recovery_timeout).await {
-                // The final wait for the recovery reports that.
-                Err(error) if error.is::<Unhealthy>() => break,
+                // The final wait for the recovery reports that, or else `finish` does.
+                Err(error) if error.is::<Unhealthy>() => {
+                    self.has_recovery_timed_out.store(true, Ordering::Relaxed);
+                    break;
+                }
                 recovered => recovered?,
             }
             self.awaits_check.store(false, Ordering::Relaxed);
