@@ -47,8 +47,8 @@ pub(crate) struct Shapes {
     functions: BTreeMap<Text, Shape>,
     /// A write whose `expected` is null lacks this.
     no_expected: Presence,
-    /// Whether some read has returned a number, as those of a counter do.
-    reads_numbers: bool,
+    /// Whether some operation has a function or a result that no counter has.
+    is_collection: bool,
 }
 
 pub(crate) fn says_ok(value: &Value) -> bool {
@@ -103,14 +103,15 @@ impl Shapes {
             return;
         }
         shape.result.add(recorded.result, origin);
-        if result.as_int().is_some() {
-            self.reads_numbers |= is_read(f) || f.ends_with("-and-get");
-            if matches!(&**f, "add" | "increment" | "decrement")
-                && recorded.result_field
-                && result == argument
-            {
+        let is_number = result.as_int().is_some();
+        if matches!(&**f, "add" | "increment" | "decrement") {
+            if is_number && recorded.result_field && result == argument {
                 shape.possible_total.get_or_insert(origin.offset);
             }
+        } else if is_read(f) {
+            self.is_collection |= !is_number && !result.is_nil() && result.as_text().is_none();
+        } else {
+            self.is_collection |= !f.ends_with("-and-get");
         }
         if !recorded.expected || matches!(&**f, "put" | "write") {
             self.no_expected.add(!recorded.expected, origin);
@@ -148,7 +149,7 @@ impl Shapes {
         )];
         for (f, shape) in &self.functions {
             // The `add` of a set may return its element.
-            if (f != "add" || self.reads_numbers)
+            if (f != "add" || !self.is_collection)
                 && let Some(offset) = shape.possible_total
             {
                 return Err(Diagnostic::new(offset, ambiguous_total(f)));

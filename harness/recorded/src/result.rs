@@ -31,8 +31,7 @@ pub struct SweepProgress {
     pub missed: u64,
     /// The number of points that have not been tried yet.
     pub left: u64,
-    /// The run that shows each violation.
-    pub runs: Vec<(ViolationId, PathBuf)>,
+
     /// The distinct errors of tests that were excused, because they ran under a fault.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excused_errors: Vec<ExcusedError>,
@@ -88,6 +87,9 @@ pub struct RunResult {
     /// The run directory, if one was written and kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_directory: Option<PathBuf>,
+    /// The run that shows each violation, if the result stands for several runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shown_in: Vec<(ViolationId, PathBuf)>,
     /// Why there is no verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -171,7 +173,7 @@ impl RunResult {
 
     /// Returns the directory of the run that shows one of the violations, if it was kept.
     pub fn directory_of(&self, violation: &ViolationId) -> Option<&Path> {
-        let own = self.sweep.iter().flat_map(|sweep| &sweep.runs).find(|(id, _)| id == violation);
+        let own = self.shown_in.iter().find(|(id, _)| id == violation);
         own.map(|(_, path)| path.as_path()).or(self.run_directory.as_deref())
     }
 
@@ -185,13 +187,16 @@ impl RunResult {
         if (other.validity, other.violates.len()) > (self.validity, self.violates.len()) {
             std::mem::swap(self, &mut other);
         }
-        for (all, more) in [(&mut self.violates, other.violates), (&mut self.undecided, other.undecided)] {
-            for violation in more {
-                if all.iter().all(|known| known.id != violation.id) {
-                    all.push(violation);
-                }
+        for violation in &other.violates {
+            if self.violates.iter().all(|known| known.id != violation.id) {
+                self.violates.push(violation.clone());
+                self.shown_in.extend(
+                    other.directory_of(&violation.id).map(|path| (violation.id.clone(), path.to_owned())),
+                );
             }
         }
+        other.undecided.retain(|check| self.undecided.iter().all(|known| known.id != check.id));
+        self.undecided.extend(other.undecided);
     }
 
     /// Returns whether the run has this verdict.

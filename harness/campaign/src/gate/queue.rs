@@ -309,20 +309,24 @@ impl Queue {
             };
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
             let key = (campaign, run.seed);
-            let mut merged = results.get(&key).unwrap_or(&run).clone();
-            merged.merge(run);
-            let run = merged;
-            if results.get(&key) == Some(&run) {
+            let known = results.get(&key).cloned();
+            let with_known = |run: RunResult| {
+                let Some(mut merged) = known.clone() else { return run };
+                merged.merge(run);
+                merged
+            };
+            let merged = with_known(run.clone());
+            if known.as_ref() == Some(&merged) {
                 continue;
             }
-            on_result(&key.0, &run);
+            on_result(&key.0, &merged);
             // The result counts even if the budget ends during the transfer.
-            results.insert(key.clone(), run.clone());
+            results.insert(key.clone(), merged);
             let Some(number) = archive else { continue };
             let packed = transfer::fetch(&self.server, gate, number).await;
             match packed.and_then(|packed| transfer::unpack(&packed, out, &key.0, run.seed)) {
                 Ok(directory) => {
-                    results.insert(key, RunResult { run_directory: Some(directory), ..run });
+                    results.insert(key, with_known(RunResult { run_directory: Some(directory), ..run }));
                 }
                 Err(error) => self.warn_of_transfer(&run, &error),
             }

@@ -113,8 +113,7 @@ impl Results {
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let runs = self.campaigns.values_mut().flatten();
         let run_directories = runs.flat_map(|run| {
-            let of_sweep = run.sweep.iter_mut().flat_map(|sweep| &mut sweep.runs).map(|(_, path)| path);
-            run.run_directory.iter_mut().chain(of_sweep)
+            run.run_directory.iter_mut().chain(run.shown_in.iter_mut().map(|(_, path)| path))
         });
         run_directories.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
     }

@@ -100,13 +100,16 @@ impl State {
         self.reported.iter().flat_map(|run| &run.violates)
     }
 
-    fn swept(&self) -> SweepProgress {
+    fn shown_in(&self) -> Vec<(ViolationId, PathBuf)> {
         let of_run = |run: &RunResult| {
             Vec::from_iter(
                 run.violates.iter().filter_map(|it| Some((it.id.clone(), run.run_directory.clone()?))),
             )
         };
-        let runs = self.reported.iter().flat_map(of_run).collect();
+        self.reported.iter().flat_map(of_run).collect()
+    }
+
+    fn swept(&self) -> SweepProgress {
         let mut excused_errors = Vec::new();
         for coverage in self.verdicts.iter().filter_map(|it| it.coverage.as_ref()) {
             coverage.excused_errors.iter().for_each(|error| error.clone().add_to(&mut excused_errors));
@@ -116,7 +119,6 @@ impl State {
             tried: self.tried,
             missed: self.missed.len() as u64,
             left: self.pending.len() as u64,
-            runs,
         }
     }
 }
@@ -177,7 +179,7 @@ impl Sweeper<'_> {
         if let Err(error) = result.directory().and_then(|run| run.make_latest()) {
             (self.listener)(Message::Warning(format!("{error:#}")));
         }
-        Ok(RunResult { sweep: Some(state.swept()), ..result })
+        Ok(RunResult { sweep: Some(state.swept()), shown_in: state.shown_in(), ..result })
     }
 
     /// Returns whether a run has a violation that ends the sweep.

@@ -125,7 +125,7 @@ fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -
     let enter = [
         "sh",
         "-ec",
-        r#"mkdir -p "$0"; cd "$0"; ln -sf "$1"/* .; shift; exec "$@""#,
+        r#"mkdir -p "$0"; cd "$0"; find "$1"/ -mindepth 1 -maxdepth 1 -print0 | xargs -0 ln -sft .; shift; exec "$@""#,
         "{directory}/work",
         &directory,
     ];

@@ -51,7 +51,7 @@ pub(super) struct Command {
     pub node: Option<usize>,
 }
 
-/// Returns the templates in `places` and their immediate subdirectories. Omits those without a command that
+/// Returns the templates in `places` and their immediate subdirectories. Refuses one without a command that
 /// runs during the faults.
 pub(super) fn templates(places: &[CommandDirectory]) -> anyhow::Result<Vec<Vec<Command>>> {
     let mut templates: BTreeMap<PathBuf, Vec<Command>> = BTreeMap::new();
@@ -75,7 +75,14 @@ pub(super) fn templates(places: &[CommandDirectory]) -> anyhow::Result<Vec<Vec<C
         }
     }
     let is_main = |command: &Command| ![Kind::First, Kind::Eventually, Kind::Finally].contains(&command.kind);
-    Ok(templates.into_values().filter(|commands| commands.iter().any(is_main)).collect())
+    if let Some(idle) = templates.values().find(|commands| !commands.iter().any(is_main)) {
+        let problem = format!(
+            "`{}` would never run, because its directory has no driver. Put it beside a command such as `parallel_driver_NAME`",
+            idle[0].name
+        );
+        return Err(invalid("command", problem).into());
+    }
+    Ok(templates.into_values().collect())
 }
 
 /// Returns the kind of a command, or `None` for another file. Refuses what was probably meant to be a command, but would not run.
@@ -111,6 +118,22 @@ fn names_in(directory: &Path) -> io::Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_check_in_a_directory_without_a_driver_is_refused() {
+        for (check, count) in
+            [("main/finally_a", Some(1)), ("finally_a", None), ("checks/eventually_a", None)]
+        {
+            let root = tempfile::tempdir().unwrap();
+            for file in ["main/parallel_driver_a", check].map(|name| root.path().join(name)) {
+                std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+                std::os::unix::fs::symlink("/bin/sh", file).unwrap();
+            }
+            let place =
+                CommandDirectory { node: None, path: root.path().into(), content: root.path().into() };
+            assert_eq!(templates(&[place]).ok().map(|found| found.len()), count, "{check}");
+        }
+    }
 
     #[test]
     fn a_misspelt_prefix_is_refused_and_other_programs_are_ignored() {
