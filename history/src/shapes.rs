@@ -57,7 +57,7 @@ pub(crate) fn says_ok(value: &Value) -> bool {
 
 pub(crate) fn ambiguous_total(f: &str) -> String {
     format!(
-        "this {f} returned its own argument. If it returns nothing, record null as the result. If that number is a counter's new value, add --function {f}={f}-and-get"
+        "this {f} returned its own argument. If it returns nothing, record null as the result. If that number is a counter's new value, call it {f}-and-get, or add --function {f}={f}-and-get"
     )
 }
 

@@ -183,8 +183,12 @@ fn a_history_that_a_command_records_is_checked() {
     run(project.path(), "sim --seed 1 -- python3 test.py 2")
         .expect_code(0)
         .expect_words(&["in recorded histories, the model is"]);
-    fs::write(project.path().join("twice.py"), test.replace("('write', 1), ('write', 2)", "('add', 1)"))
-        .unwrap();
+    let with_total = test.replace("('write', 1), ('write', 2)", "('add', 1)");
+    fs::write(project.path().join("total.py"), &with_total).unwrap();
+    run(project.path(), "sim --seed 1 --model counter -- python3 total.py 1")
+        .expect_code(UNKNOWN)
+        .expect_words(&["add-and-get"]);
+    fs::write(project.path().join("twice.py"), with_total.replace("value or", "None if value else")).unwrap();
     run(project.path(), "sim --seed 1 --model counter -- python3 twice.py 1").expect_code(0);
     run(project.path(), "sim --seed 1 --model counter -- python3 twice.py 2")
         .expect_code(UNKNOWN)

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, UNKNOWN, finish, run};
+use crate::common::{INVALID, UNKNOWN, finish, labrys, run};
 use crate::services::project;
 
 /// In both suites, the words in the file `broken` say what goes wrong.
@@ -141,4 +141,13 @@ fn a_success_from_the_cache_of_go_does_not_count() {
     // So the test has run: without its ping, the run is not valid.
     fs::remove_file(project.path().join("ping.sh")).unwrap();
     run(project.path(), &format!("{line} sh go.sh")).expect_code(UNKNOWN).expect_words(&["received no data"]);
+}
+
+#[requires("go")]
+#[test]
+fn the_saved_flags_of_go_still_apply() {
+    let project =
+        project(&[("saved", "GOFLAGS=-tags=slow\n"), ("go.sh", "go env GOFLAGS | grep -e -tags=slow")]);
+    let mut command = labrys(project.path(), "test -- sh go.sh");
+    finish(command.env_remove("GOFLAGS").env("GOENV", project.path().join("saved"))).expect_code(0);
 }

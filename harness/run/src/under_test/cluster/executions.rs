@@ -195,6 +195,7 @@ impl Cluster {
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         environment.extend(pytest_options(&words, &environment, &output)?);
         environment.push(fresh_go_debug(&environment)?);
+        environment.extend(flags_for_old_go(&environment));
         environment.extend(RERUN_TASKS.map(|name| (name.to_owned(), "true".to_owned())));
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
@@ -298,6 +299,33 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
     let mut settings = Vec::from_iter(value_of(NAME, environment));
     settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
     Ok((NAME.to_owned(), settings.join(",")))
+}
+
+/// Returns `GOFLAGS` with `-count=1` if the `go` in `PATH` is so old that its cache ignores `GODEBUG`. The variable replaces the flags of
+/// `go env -w`, so it repeats them.
+fn flags_for_old_go(environment: &[(String, String)]) -> Option<(String, String)> {
+    const FIRST_MINOR_VERSION_WITH_GODEBUG: u32 = 21;
+    let variable = |name| value_of(name, environment).filter(|value| !value.is_empty());
+    let go = std::env::split_paths(&variable("PATH")?)
+        .find_map(|directory| directory.join("go").canonicalize().ok())?;
+    let version = fs::read_to_string(go.parent()?.with_file_name("VERSION")).ok()?;
+    let minor: u32 =
+        version.strip_prefix("go1.")?.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()?;
+    if minor >= FIRST_MINOR_VERSION_WITH_GODEBUG {
+        return None;
+    }
+    let saved_flags = || {
+        let settings = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")? + "/.config"));
+        let file = variable("GOENV").or_else(|| Some(settings? + "/go/env"))?;
+        fs::read_to_string(file)
+            .ok()?
+            .lines()
+            .find_map(|line| line.strip_prefix("GOFLAGS="))
+            .map(str::to_owned)
+    };
+    let flags = variable("GOFLAGS").or_else(saved_flags).unwrap_or_default();
+    // It comes first, so that a count of the user's own prevails.
+    Some(("GOFLAGS".to_owned(), format!("-count=1 {flags}")))
 }
 
 /// Returns the value that a command would get: the last in `environment`, or else ours.
