@@ -187,6 +187,13 @@ impl RunResult {
         if (other.validity, other.violates.len()) > (self.validity, self.violates.len()) {
             std::mem::swap(self, &mut other);
         }
+        self.add_violations_of(&other);
+        other.undecided.retain(|check| self.undecided.iter().all(|known| known.id != check.id));
+        self.undecided.extend(other.undecided);
+    }
+
+    /// Adds the violations that only another result of this invalid run has.
+    pub fn add_violations_of(&mut self, other: &RunResult) {
         for violation in &other.violates {
             if self.violates.iter().all(|known| known.id != violation.id) {
                 self.violates.push(violation.clone());
@@ -195,8 +202,6 @@ impl RunResult {
                 );
             }
         }
-        other.undecided.retain(|check| self.undecided.iter().all(|known| known.id != check.id));
-        self.undecided.extend(other.undecided);
     }
 
     /// Returns whether the run has this verdict.

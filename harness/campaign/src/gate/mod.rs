@@ -221,7 +221,13 @@ impl Gate {
             runs.sort_by_key(|run| {
                 (run.seed, Reverse((run.is(Validity::Invalid), run.validity.is_none(), run.validity)))
             });
-            runs.dedup_by_key(|run| run.seed);
+            runs.dedup_by(|later, kept| {
+                let is_same_run = later.seed == kept.seed;
+                if is_same_run {
+                    kept.add_violations_of(later);
+                }
+                is_same_run
+            });
             for run in runs {
                 run.run_directory.take_if(|directory| !directory.is_dir());
             }

@@ -148,8 +148,12 @@ pub async fn serve(
 fn with_host(run: RunResult) -> RunResult {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim();
+    let remote = |path: &Path| format!("{host}:{}", path.display()).into();
+    // The run directory is transferred, and then stands for the violations that it shows.
+    let others = run.shown_in.iter().filter(|(_, path)| Some(path) != run.run_directory.as_ref());
     RunResult {
-        run_directory: run.run_directory.map(|path| format!("{host}:{}", path.display()).into()),
+        shown_in: others.map(|(id, path)| (id.clone(), remote(path))).collect(),
+        run_directory: run.run_directory.as_deref().map(remote),
         error: run.error.map(|error| format!("{host}: {error}")),
         ..run
     }
