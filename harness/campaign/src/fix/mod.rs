@@ -26,6 +26,13 @@ use crate::{RunResult, configure};
 /// function could be missing by chance.
 const COMMON_INVOCATIONS: usize = 5;
 
+/// Leaves the fix of `violation` undecided if its replay has only other violations, which may have waivers.
+pub(crate) fn doubt_fix_if_preempted(violation: &RecordedViolation, result: &mut RunResult) {
+    if result.is(Validity::Invalid) && !result.violates.iter().any(|other| violation.is_alike(&other.id)) {
+        result.add_undecided(FIXED, "a different violation ended the test of the fix");
+    }
+}
+
 /// A run that has replayed a violation.
 pub(crate) struct Replay<'a> {
     pub request: &'a RunRequest,
@@ -40,10 +47,7 @@ impl Replay<'_> {
     /// otherwise that of the replay, with the conclusion added.
     pub fn verify(&self, violation: RecordedViolation, result: RunResult) -> Result<RunResult> {
         let mut result = self.decide(violation.clone(), result)?;
-        if result.is(Validity::Invalid) && !result.violates.iter().any(|other| violation.is_alike(&other.id))
-        {
-            result.add_undecided(FIXED, "a different violation ended the test of the fix");
-        }
+        doubt_fix_if_preempted(&violation, &mut result);
         Ok(result)
     }
 

@@ -19,6 +19,7 @@ use labrys_testbed::agent::VANISHED;
 use labrys_testbed::{Healing, LocalHost, heal_machines, lifecycle};
 use serde::{Deserialize, Serialize};
 
+use crate::fix::doubt_fix_if_preempted;
 use crate::runs::RecordedRun;
 use crate::{RunResult, configure};
 
@@ -101,10 +102,13 @@ impl Attempt {
             checked.map(|outcome| outcome.verdict).or_else(|error| run.read_verdict().or(Err(error)))
         });
         let verdict = verdict.with_context(|| format!("checking {}", self.directory.display()))?;
-        Ok(RunResult {
-            run_directory: Some(self.directory.clone()),
-            ..RunResult::of_verdict(&config, &verdict)
-        })
+        let mut result = RunResult::of_verdict(&config, &verdict);
+        if let Some(violation) = &options.violation
+            && config.capabilities().replays
+        {
+            doubt_fix_if_preempted(violation, &mut result);
+        }
+        Ok(RunResult { run_directory: Some(self.directory.clone()), ..result })
     }
 
     /// Fetches what the run has left on other machines, and writes its verdict and its report if it lacks them.
