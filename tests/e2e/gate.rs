@@ -9,12 +9,12 @@ use std::process::{Command, Stdio};
 
 use labrys_prerequisites::requires;
 use labrys_seed::Seed;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio_stream::StreamExt as _;
 
 use crate::common::{
-    ENVIRONMENT, INVALID, IS_FULL_SIZE, Process, binary, command, eventually, finish, free_port, labrys,
-    root, run,
+    ENVIRONMENT, INVALID, IS_FULL_SIZE, Process, UNKNOWN, binary, command, eventually, finish, free_port,
+    labrys, names_in, root, run,
 };
 use crate::sweeps::{ONCE, service_with_known_violation, swept};
 
@@ -226,6 +226,69 @@ fn a_worker_sweeps_its_shard_past_a_known_violation() {
     assert_eq!(queued, swept(&run(service, &format!("gate {options} --out local")).expect_code(0)));
 }
 
+async fn connect(port: u16) -> async_nats::jetstream::Context {
+    async_nats::jetstream::new(async_nats::connect(format!("127.0.0.1:{port}")).await.unwrap())
+}
+
+/// Returns the name of a gate that waits for results. Call this before any worker starts.
+fn waiting_gate(port: u16, except: Option<&String>) -> String {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let server = runtime.block_on(connect(port));
+    eventually(60, "the gate waits for results", || {
+        let find = async {
+            let names = server.get_stream("labrys").await.ok()?.consumer_names();
+            names.filter_map(Result::ok).filter(|name| Some(name) != except).next().await
+        };
+        runtime.block_on(find).ok_or("no consumer yet")
+    })
+}
+
+fn publish(port: u16, subject: String, payload: String) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let server = connect(port).await;
+        server.publish(subject, payload.into()).await.unwrap().await.unwrap();
+    });
+}
+
+#[requires("nats-server")]
+#[test]
+fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let port = free_port();
+    let _server = start_nats(directory, port);
+    fs::write(directory.join("a.toml"), "testbed = 'sim'").unwrap();
+    write_waivers(directory, &json!({"violations": {"a/linearizable": {}, "a/set": {}}}), "2999-01-01");
+    let line =
+        format!("gate submit a.toml --seed 1 --test-count 2 --out out --queue nats://127.0.0.1:{port}");
+    let log = directory.join("submit.log");
+    let report = |gate: &str, run: Value| {
+        publish(port, format!("labrys.{gate}.result"), json!({"campaign": "a", "run": run}).to_string());
+    };
+    let only = |checker: &str| json!([{"checker": checker, "message": ""}]);
+
+    let submit = start(directory, &line, &log);
+    let gate = waiting_gate(port, None);
+    report(&gate, json!({"seed": 1_000_000, "validity": "invalid", "violates": only("linearizable")}));
+    report(
+        &gate,
+        json!({"seed": 1_000_000, "validity": "invalid", "violates": only("set"), "undecided": only("recovery")}),
+    );
+    eventually(60, "the ledger has both results", || {
+        let ledger = names_in(&directory.join("out")).into_iter().find(|name| name.ends_with(".jsonl"));
+        let text = fs::read_to_string(directory.join("out").join(ledger.unwrap())).unwrap();
+        if text.contains("recovery") && text.ends_with('\n') { Ok(()) } else { Err(text) }
+    });
+    drop(submit);
+
+    let mut submit = start(directory, &format!("{line} --resume"), &log);
+    report(&waiting_gate(port, Some(&gate)), json!({"seed": 1_000_001, "validity": "valid"}));
+    let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
+    assert_eq!(status.code(), Some(UNKNOWN), "{}", fs::read_to_string(&log).unwrap());
+    let merged = &results_in(&directory.join("out"))["campaigns"]["a"][0];
+    assert_eq!([0, 1].map(|index| &merged["violates"][index]["checker"]), ["linearizable", "set"]);
+}
+
 #[requires("nats-server")]
 #[test]
 fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
@@ -242,25 +305,15 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     .unwrap();
     let mut submit = start(directory, &format!("gate submit small.toml --test-count 1 {queue}"), &submit_log);
 
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let server =
-            async_nats::jetstream::new(async_nats::connect(format!("127.0.0.1:{port}")).await.unwrap());
-        let gate = tokio::task::block_in_place(|| {
-            eventually(60, "the gate waits for results", || {
-                let find =
-                    async { server.get_stream("labrys").await.ok()?.consumer_names().next().await?.ok() };
-                tokio::runtime::Handle::current().block_on(find).ok_or("no consumer yet")
-            })
-        });
-        for (kind, payload) in [
-            ("run", "not JSON"),
-            ("run", r#"{"campaign": "../../escaped", "seed": 1, "request": {}}"#),
-            ("result", "{"),
-            ("result", r#"{"campaign": "other", "run": {"seed": 1, "validity": "valid"}}"#),
-        ] {
-            server.publish(format!("labrys.{gate}.{kind}"), payload.into()).await.unwrap().await.unwrap();
-        }
-    });
+    let gate = waiting_gate(port, None);
+    for (kind, payload) in [
+        ("run", "not JSON"),
+        ("run", r#"{"campaign": "../../escaped", "seed": 1, "request": {}}"#),
+        ("result", "{"),
+        ("result", r#"{"campaign": "other", "run": {"seed": 1, "validity": "valid"}}"#),
+    ] {
+        publish(port, format!("labrys.{gate}.{kind}"), payload.to_owned());
+    }
     let mut worker = start(directory, &format!("gate worker {queue} --out a/b"), &worker_log);
     for log in [&worker_log, &submit_log] {
         eventually(60, "two messages are set aside", || {

@@ -31,7 +31,6 @@ pub struct SweepProgress {
     pub missed: u64,
     /// The number of points that have not been tried yet.
     pub left: u64,
-
     /// The distinct errors of tests that were excused, because they ran under a fault.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excused_errors: Vec<ExcusedError>,
@@ -187,13 +186,16 @@ impl RunResult {
         if (other.validity, other.violates.len()) > (self.validity, self.violates.len()) {
             std::mem::swap(self, &mut other);
         }
-        self.add_violations_of(&other);
-        other.undecided.retain(|check| self.undecided.iter().all(|known| known.id != check.id));
-        self.undecided.extend(other.undecided);
+        self.add_checks_of(&other);
     }
 
-    /// Adds the violations that only another result of this invalid run has.
-    pub fn add_violations_of(&mut self, other: &RunResult) {
+    /// Adds the violations and the undecided checks that only another result of this invalid run has.
+    pub fn add_checks_of(&mut self, other: &RunResult) {
+        for check in &other.undecided {
+            if self.undecided.iter().all(|known| known.id != check.id) {
+                self.undecided.push(check.clone());
+            }
+        }
         for violation in &other.violates {
             if self.violates.iter().all(|known| known.id != violation.id) {
                 self.violates.push(violation.clone());

@@ -224,7 +224,7 @@ impl Gate {
             runs.dedup_by(|later, kept| {
                 let is_same_run = later.seed == kept.seed;
                 if is_same_run {
-                    kept.add_violations_of(later);
+                    kept.add_checks_of(later);
                 }
                 is_same_run
             });

@@ -171,3 +171,31 @@ fn fetch(config: &TestConfig, run: &RunDirectory, with_data: bool) -> Result<()>
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use labrys_checker::verdict::{CheckVerdict, Verdict};
+
+    use super::*;
+
+    #[test]
+    fn a_restored_replay_with_only_another_violation_leaves_the_fix_undecided() {
+        let campaign = "testbed = 'sim'\nviolation = { checker = 'linearizable', failed = 8, runs = 8 }";
+        let options = TestOptions::parse(campaign, Path::new("test.toml")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("test.toml"), campaign).unwrap();
+        let attempt = Attempt {
+            campaign: "a".to_owned(),
+            seed: 1,
+            directory: directory.path().to_owned(),
+            is_own: true,
+            never_began: false,
+        };
+        for (violated, expected) in [("linearizable", &[][..]), ("no-crashes", &["fixed"])] {
+            let check = CheckVerdict::new(violated, Validity::Invalid, String::new(), Vec::new());
+            RunDirectory::open(directory.path()).unwrap().write_verdict(&Verdict::of(vec![check])).unwrap();
+            let undecided = attempt.check(&options).unwrap().undecided;
+            assert_eq!(Vec::from_iter(undecided.iter().map(|check| &check.id.checker)), expected);
+        }
+    }
+}
