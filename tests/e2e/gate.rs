@@ -275,7 +275,7 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
         json!({"seed": 1_000_000, "validity": "invalid", "violates": only("set"), "undecided": only("recovery")}),
     );
     eventually(60, "the ledger has both results", || {
-        let ledger = names_in(&directory.join("out")).into_iter().find(|name| name.ends_with(".jsonl"));
+        let ledger = names_in(directory.join("out")).into_iter().find(|name| name.ends_with(".jsonl"));
         let text = fs::read_to_string(directory.join("out").join(ledger.unwrap())).unwrap();
         if text.contains("recovery") && text.ends_with('\n') { Ok(()) } else { Err(text) }
     });
@@ -286,6 +286,7 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
     let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
     assert_eq!(status.code(), Some(UNKNOWN), "{}", fs::read_to_string(&log).unwrap());
     let merged = &results_in(&directory.join("out"))["campaigns"]["a"][0];
+    assert_eq!(merged["undecided"], only("recovery"));
     assert_eq!([0, 1].map(|index| &merged["violates"][index]["checker"]), ["linearizable", "set"]);
 }
 

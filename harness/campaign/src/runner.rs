@@ -20,6 +20,17 @@ use crate::run::{self, Listener, Message, RunRequest, child};
 use crate::sweep::{SweepLimits, Sweeper};
 use crate::{Ledger, RunResult, Series, Shard, fix, job_count, runs};
 
+/// Leaves a list of points undecided if a violation, which may have a waiver, has ended it.
+pub(crate) fn doubt_later_points(config: &TestConfig, result: &mut RunResult) {
+    let follows_fault = |it: &Violation| it.id.anomaly != Some(Anomaly::TestFailsWithoutFaults);
+    if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
+        result.add_undecided(
+            SWEEP,
+            "a list of points ends at its first violation. Give that point a campaign of its own",
+        );
+    }
+}
+
 /// Performs runs, each in a child process.
 #[derive(Clone)]
 pub struct Runner {
@@ -91,13 +102,7 @@ impl Runner {
             }
             let mut result = self.call(request, &config, deadline, listener)?;
             result.has_not_started_on_real_nodes = real.is_some();
-            let follows_fault = |it: &Violation| it.id.anomaly != Some(Anomaly::TestFailsWithoutFaults);
-            if config.sweep.points().len() > 1 && result.violates.iter().any(follows_fault) {
-                result.add_undecided(
-                    SWEEP,
-                    "a list of points ends at its first violation. Give that point a campaign of its own",
-                );
-            }
+            doubt_later_points(&config, &mut result);
             match &request.options.violation {
                 Some(violation) if config.capabilities().replays => {
                     // Verifying a fix needs a complete sweep, so ignore this runner's limits.

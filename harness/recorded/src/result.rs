@@ -22,6 +22,9 @@ pub const FIXED: &str = "fixed";
 /// The name of the check that a run gets if it has listed the points of a sweep.
 pub const SWEEP: &str = "sweep";
 
+/// The name of the check that an invalid run gets if another attempt at the same seed is unknown or has failed.
+pub const ANOTHER_ATTEMPT: &str = "another-attempt";
+
 /// The progress of a sweep, or of one shard's part of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SweepProgress {
@@ -181,17 +184,25 @@ impl RunResult {
         self.undecided.push(Violation { id: ViolationId::of_checker(check), message: reason.to_owned() });
     }
 
-    /// Combines two results of one run. The worse one counts, with the violations of both, since only some may have a waiver.
+    /// Combines two results of one run. The worse verdict counts, with the checks of both, since only some may have a waiver.
+    /// A verdict replaces an error, so that a failed run can be retried.
     pub fn merge(&mut self, mut other: RunResult) {
         if (other.validity, other.violates.len()) > (self.validity, self.violates.len()) {
             std::mem::swap(self, &mut other);
         }
-        self.add_checks_of(&other);
+        if other.validity.is_some() {
+            self.add_checks_of(&other);
+        }
     }
 
-    /// Adds the violations and the undecided checks that only another result of this invalid run has.
+    /// Adds the violations and undecided checks of `other`, another result of this run, that this one lacks. If this one is invalid and
+    /// `other` is unknown or has failed, that becomes an undecided check, so that a waiver does not hide it.
     pub fn add_checks_of(&mut self, other: &RunResult) {
-        for check in &other.undecided {
+        let is_hidden =
+            self.is(Validity::Invalid) && matches!(other.validity, None | Some(Validity::Unknown));
+        let doubt = is_hidden
+            .then(|| Violation { id: ViolationId::of_checker(ANOTHER_ATTEMPT), message: other.to_string() });
+        for check in other.undecided.iter().chain(&doubt) {
             if self.undecided.iter().all(|known| known.id != check.id) {
                 self.undecided.push(check.clone());
             }

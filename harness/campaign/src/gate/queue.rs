@@ -60,7 +60,7 @@ struct Queue {
 }
 
 /// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or a signal arrives. Calls `on_result` with the
-/// campaign and the first result of each run. The directories of runs that are not valid arrive below `out`.
+/// campaign and the merged result of a run, whenever that changes. The directories of runs that are not valid arrive below `out`.
 pub async fn submit(
     server: &ServerAddr,
     runs: &[QueuedRun],
@@ -149,7 +149,7 @@ fn with_host(run: RunResult) -> RunResult {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim();
     let remote = |path: &Path| format!("{host}:{}", path.display()).into();
-    // The run directory is transferred, and then stands for the violations that it shows.
+    // Omit the run's own directory, so that `directory_of` falls back to the transferred copy.
     let others = run.shown_in.iter().filter(|(_, path)| Some(path) != run.run_directory.as_ref());
     RunResult {
         shown_in: others.map(|(id, path)| (id.clone(), remote(path))).collect(),

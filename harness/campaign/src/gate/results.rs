@@ -118,7 +118,7 @@ impl Results {
         run_directories.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
     }
 
-    /// Adds the results of other shards. If `self` and `other` both contain a run, its worse result is kept.
+    /// Adds the results of other shards. If `self` and `other` both contain a run, its results are [merged](RunResult::merge).
     ///
     /// # Errors
     /// The results belong to different gates.

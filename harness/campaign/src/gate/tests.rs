@@ -250,10 +250,14 @@ fn merged_shards_equal_the_whole_and_duplicates_count_once() {
 fn the_worse_of_two_results_counts() {
     let results = [failed(1), valid(1), run_with(1, Validity::Unknown, &[]), invalid(1, &["linearizable"])];
     for (better, worse) in results.iter().zip(&results[1..]) {
+        let mut expected = worse.clone();
+        if better.is(Validity::Unknown) {
+            expected.add_undecided("another-attempt", &better.to_string());
+        }
         for (first, second) in [(better, worse), (worse, better)] {
             let mut joined = whole(vec![first.clone()], &[]);
             joined.join(whole(vec![second.clone()], &[])).expect("the same gate");
-            assert_eq!(joined.campaigns["a"], std::slice::from_ref(worse));
+            assert_eq!(joined.campaigns["a"], std::slice::from_ref(&expected));
         }
     }
 }
@@ -268,6 +272,27 @@ fn a_waived_result_does_not_replace_a_new_violation_of_the_same_run() {
         joined.join(attempt(second)).expect("the same gate");
         assert_eq!(exit_code(&joined), code, "{first}, {second}");
     }
+}
+
+#[test]
+fn a_waived_result_hides_no_more_of_another_attempt_than_a_valid_one() {
+    let attempt = |run: &RunResult| whole(vec![run.clone()], &[("a/linearizable", 20)]);
+    for passed in [valid(1), invalid(1, &["linearizable"])] {
+        for (other, code) in [(valid(1), 0), (failed(1), 0), (run_with(1, Validity::Unknown, &[]), 2)] {
+            for (first, second) in [(&passed, &other), (&other, &passed)] {
+                let mut joined = attempt(first);
+                joined.join(attempt(second)).expect("the same gate");
+                assert_eq!(exit_code(&joined), code, "{first}, {second}");
+            }
+        }
+    }
+}
+
+#[test]
+fn no_waiver_excuses_an_attempt_that_could_not_be_checked() {
+    let mut run = invalid(1, &["linearizable"]);
+    run.add_checks_of(&failed(1));
+    assert_eq!(exit_code(&whole(vec![run], &[("a/linearizable", 20), ("a/another-attempt", 20)])), 2);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use labrys_harness::config::ConfigError;
 use serde::{Deserialize, Serialize};
 use toml::value::{Date, Datetime};
 
-use crate::result::SWEEP;
+use crate::result::{ANOTHER_ATTEMPT, SWEEP};
 
 /// The waivers, by [`signature`].
 pub type Waivers = BTreeMap<String, Waiver>;
@@ -73,9 +73,10 @@ pub fn covering<'a>(
 /// Returns whether a violation, or an unknown check, is specific enough for a waiver. A bare exit code, for
 /// example, could stand for many different bugs.
 pub fn can_be_known(violation: &ViolationId) -> bool {
-    let is_doubt_about_commands = violation.anomaly.is_none()
-        && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP].contains(&&*violation.checker);
-    !violation.is_bare_exit_code() && !is_doubt_about_commands
+    let is_too_general = violation.anomaly.is_none()
+        && [COMMANDS_PASS.name(), COMMANDS_DECIDED.name(), SWEEP, ANOTHER_ATTEMPT]
+            .contains(&&*violation.checker);
+    !violation.is_bare_exit_code() && !is_too_general
 }
 
 /// Reads a waivers file. A missing file counts as empty unless `is_required`.

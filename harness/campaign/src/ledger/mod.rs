@@ -390,7 +390,9 @@ impl Ledger {
         let mut errors = Vec::new();
         for attempt in unsettled {
             let on_violation = |result: &RunResult| {
-                if attempt.is_own && self.violations(&attempt.campaign, attempt.seed).is_empty() {
+                let earlier = self.violations(&attempt.campaign, attempt.seed);
+                let known = Vec::from_iter(earlier.iter().flat_map(|run| &run.violates).map(|it| &it.id));
+                if attempt.is_own && result.violates.iter().any(|it| !known.contains(&&it.id)) {
                     self.add_salvaged(&attempt, result);
                 }
             };

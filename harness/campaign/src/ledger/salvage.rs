@@ -20,6 +20,7 @@ use labrys_testbed::{Healing, LocalHost, heal_machines, lifecycle};
 use serde::{Deserialize, Serialize};
 
 use crate::fix::doubt_fix_if_preempted;
+use crate::runner::doubt_later_points;
 use crate::runs::RecordedRun;
 use crate::{RunResult, configure};
 
@@ -103,6 +104,7 @@ impl Attempt {
         });
         let verdict = verdict.with_context(|| format!("checking {}", self.directory.display()))?;
         let mut result = RunResult::of_verdict(&config, &verdict);
+        doubt_later_points(&config, &mut result);
         if let Some(violation) = &options.violation
             && config.capabilities().replays
         {
@@ -175,27 +177,73 @@ fn fetch(config: &TestConfig, run: &RunDirectory, with_data: bool) -> Result<()>
 #[cfg(test)]
 mod tests {
     use labrys_checker::verdict::{CheckVerdict, Verdict};
+    use labrys_testbed::process::lock;
 
     use super::*;
+    use crate::{Ledger, Subject};
+
+    /// Returns a run without a report, in which the checker `violated` has found a violation.
+    fn attempt(directory: &Path, violated: &str) -> Attempt {
+        fs::write(directory.join("test.toml"), "").unwrap();
+        let run = RunDirectory::open(directory).unwrap();
+        fs::write(run.history(), "\n").unwrap();
+        let check = CheckVerdict::new(violated, Validity::Invalid, String::new(), Vec::new());
+        run.write_verdict(&Verdict::of(vec![check])).unwrap();
+        Attempt {
+            campaign: "a".to_owned(),
+            seed: 1,
+            directory: directory.to_owned(),
+            is_own: true,
+            never_began: false,
+        }
+    }
+
+    fn undecided(campaign: &str, violated: &str) -> Vec<String> {
+        let options = TestOptions::parse(campaign, Path::new("test.toml")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let result = attempt(directory.path(), violated).check(&options).unwrap();
+        result.undecided.into_iter().map(|check| check.id.checker).collect()
+    }
+
+    #[test]
+    fn each_violation_of_a_seed_is_salvaged_once() {
+        let out = tempfile::tempdir().unwrap();
+        let subject = Subject {
+            out: out.path(),
+            name: "a",
+            campaigns: [("a".to_owned(), TestOptions::default())].into(),
+            selection: String::new(),
+            seed: 1,
+            budget: None,
+            resume: false,
+        };
+        let ledger = Ledger::open(subject, |_| {}).unwrap();
+        for (violated, results) in [("linearizable", 1), ("linearizable", 1), ("no-crashes", 2)] {
+            let directory = tempfile::tempdir().unwrap();
+            lock(&ledger.state).unsettled = vec![attempt(directory.path(), violated)];
+            ledger.settle();
+            assert_eq!(ledger.results("a").len(), results, "{violated}");
+        }
+    }
 
     #[test]
     fn a_restored_replay_with_only_another_violation_leaves_the_fix_undecided() {
         let campaign = "testbed = 'sim'\nviolation = { checker = 'linearizable', failed = 8, runs = 8 }";
-        let options = TestOptions::parse(campaign, Path::new("test.toml")).unwrap();
+        assert!(undecided(campaign, "linearizable").is_empty());
+        assert_eq!(undecided(campaign, "no-crashes"), ["fixed"]);
+    }
+
+    #[test]
+    fn a_restored_list_of_points_is_undecided_after_a_violation() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("test.toml"), campaign).unwrap();
-        let attempt = Attempt {
-            campaign: "a".to_owned(),
-            seed: 1,
-            directory: directory.path().to_owned(),
-            is_own: true,
-            never_began: false,
+        let system = directory.path().join("system.toml");
+        let role = "{ port = 80, start = ['true'] }";
+        fs::write(&system, format!("summary = 'a service'\nroles.app = {role}\nroles.db = {role}")).unwrap();
+        let campaign = |points: &[&str]| {
+            format!("testbed = 'sim'\ncommand = ['true']\nsystem = {system:?}\nsweep = {points:?}")
         };
-        for (violated, expected) in [("linearizable", &[][..]), ("no-crashes", &["fixed"])] {
-            let check = CheckVerdict::new(violated, Validity::Invalid, String::new(), Vec::new());
-            RunDirectory::open(directory.path()).unwrap().write_verdict(&Verdict::of(vec![check])).unwrap();
-            let undecided = attempt.check(&options).unwrap().undecided;
-            assert_eq!(Vec::from_iter(undecided.iter().map(|check| &check.id.checker)), expected);
-        }
+        let points = ["kill after app to db: SET", "kill after app to db: DEL"];
+        assert!(undecided(&campaign(&points[..1]), "no-crashes").is_empty());
+        assert_eq!(undecided(&campaign(&points), "no-crashes"), ["sweep"]);
     }
 }
