@@ -292,6 +292,38 @@ fn the_second_result_of_a_queued_run_counts_even_after_a_resume() {
 
 #[requires("nats-server")]
 #[test]
+fn the_verdict_of_a_queued_run_replaces_its_error_in_either_order() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let port = free_port();
+    let _server = start_nats(directory, port);
+    fs::write(directory.join("a.toml"), "testbed = 'sim'").unwrap();
+    write_waivers(directory, &json!({"violations": {"a/set": {}}}), "2999-01-01");
+    let line = format!("gate submit a.toml --seed 1 --test-count 2 --queue nats://127.0.0.1:{port}");
+    let log = directory.join("submit.log");
+    let error = json!({"seed": 1_000_000, "error": "no space left"});
+    let valid = json!({"seed": 1_000_000, "validity": "valid"});
+    let waived =
+        json!({"seed": 1_000_000, "validity": "invalid", "violates": [{"checker": "set", "message": ""}]});
+    let last = json!({"seed": 1_000_001, "validity": "valid"});
+
+    let mut previous: Option<String> = None;
+    for (first, second, passes) in
+        [(&error, &valid, true), (&error, &waived, true), (&waived, &error, true), (&error, &error, false)]
+    {
+        let mut submit = start(directory, &line, &log);
+        let gate = waiting_gate(port, previous.as_ref());
+        for run in [first, second, &last] {
+            publish(port, format!("labrys.{gate}.result"), json!({"campaign": "a", "run": run}).to_string());
+        }
+        let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
+        assert_eq!(status.success(), passes, "{first}, {second}: {}", fs::read_to_string(&log).unwrap());
+        previous = Some(gate);
+    }
+}
+
+#[requires("nats-server")]
+#[test]
 fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();

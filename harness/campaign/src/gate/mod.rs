@@ -174,9 +174,17 @@ impl Gate {
         // All campaigns use the same seeds, so this interleaves them.
         runs.sort_by_key(|run| run.seed);
         log(&format!("queued {} runs for `labrys gate worker`", runs.len()));
-        let on_result = |campaign: &str, run: &RunResult| {
+        let add_to_ledger = |campaign: &str, run: &RunResult| {
             self.ledger.add(campaign, &RunResult { run_directory: None, ..run.clone() });
-            self.save(observer);
+        };
+        let on_result = |campaign: &str, run: &RunResult| {
+            // An error is recorded only at the end, because a second delivery of its run may still bring a verdict.
+            if run.validity.is_some() {
+                add_to_ledger(campaign, run);
+                self.save(observer);
+            } else {
+                log(&format!("a worker reports {campaign} seed {}: {run}", run.seed));
+            }
             (observer.on_result)(run);
         };
         let submitted = queue::submit(
@@ -188,6 +196,9 @@ impl Gate {
             on_result,
         );
         let mut results = tokio::runtime::Runtime::new()?.block_on(submitted)?;
+        for ((campaign, _), run) in results.iter().filter(|(_, run)| run.validity.is_none()) {
+            add_to_ledger(campaign, run);
+        }
         if results.len() < runs.len() {
             log(&format!("stopped after {} of {} runs", results.len(), runs.len()));
         }
