@@ -18,6 +18,7 @@
 //! Machines can have skewed clocks. *True time* is the virtual time since the start of the run, without skew.
 
 #![cfg(target_os = "linux")]
+#![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "some helpers serve only the tracer"))]
 
 pub mod caching_runner;
 pub mod control;

@@ -360,3 +360,38 @@ echo '{"antithesis_assert": {"assert_type": "always", "message": "has a schema",
         project.labrys(&run).expect_code(code).expect_words(&[words]);
     }
 }
+
+#[requires("skopeo", "umoci", "redis-server", "go")]
+#[test]
+fn a_go_test_in_an_image_is_refused_if_its_cache_is_on() {
+    const COMPOSE: &str = r#"
+services:
+  db: { image: ../db.tar, expose: [6379] }
+  client:
+    image: ../db.tar
+    volumes: ["./main:/tests/main:ro", "./go:/go:ro"]
+    entrypoint: [sh, /tests/main/helper_entry]
+"#;
+    const ENTRY: &str = r#"echo '{"antithesis_setup": {"status": "complete"}}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl; exec sleep 600"#;
+    let project = Project::new();
+    project.shell("mkdir main go; cp $(go env GOROOT)/bin/go go");
+    project.write("compose.yaml", COMPOSE);
+    project.write("main/helper_entry", ENTRY);
+    project.labrys("system new db --from compose.yaml").expect_code(0);
+    project.shell("go list -f '{{context.ReleaseTags}}' runtime > versions");
+    let (code, words) =
+        if project.read("versions").contains("go1.21") { (0, "passed") } else { (USAGE, "Add -count=1") };
+    for (line, code, words) in [
+        ("/go/go test .", code, words),
+        ("GODEBUG= /go/go test .", USAGE, "Add -count=1"),
+        ("GODEBUG= /go/go test -count=1 .", 0, "passed"),
+        ("GODEBUG= GOFLAGS=-count=1 /go/go test .", 0, "passed"),
+    ] {
+        project.write("main/singleton_driver_one", &format!("#!/bin/sh\n{line}\nredis-cli -h db ping"));
+        project.shell("chmod +x main/*");
+        project
+            .labrys("sim --system db --nemesis none --seed 1 -- /tests")
+            .expect_code(code)
+            .expect_words(&[words]);
+    }
+}

@@ -12,8 +12,8 @@ use labrys_simulator::control;
 use crate::config::invalid;
 
 /// The simulator sees each program start, but real processes must be polled. This is well below the time
-/// that Bazel or Gradle takes to find that there is nothing to do.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// that a runner takes to find that there is nothing to do.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Calls `run`, which runs a command. `variable` is a `NAME=value` that only this command has.
 ///
@@ -34,7 +34,7 @@ pub(super) fn refuse_during<T>(variable: &str, run: impl FnOnce() -> Result<T>) 
     if let Some(runner) = runner.context("watching the processes of the command")? {
         let option = runner.rerun_option();
         let reason = format!(
-            "it starts {runner:?}, which skips tests that have passed before. Add {option} to each command line of {runner:?}"
+            "it starts {runner}, which skips tests that have passed before. Add {option} to each command line of {runner}"
         );
         bail!(invalid("command", reason));
     }

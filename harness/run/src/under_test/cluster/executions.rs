@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::observer::AssertionOutcome;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
+use labrys_simulator::caching_runner::{FRESH_GO_SETTING, is_old_go};
 use labrys_simulator::{control, places};
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
@@ -297,21 +298,17 @@ impl Cluster {
 fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> {
     const NAME: &str = "GODEBUG";
     let mut settings = Vec::from_iter(value_of(NAME, environment));
-    settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
+    settings.push(format!("{FRESH_GO_SETTING}{}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
     Ok((NAME.to_owned(), settings.join(",")))
 }
 
 /// Returns `GOFLAGS` with `-count=1` if the `go` in `PATH` is so old that its cache ignores `GODEBUG`. The variable replaces the flags of
-/// `go env -w`, so it repeats them.
+/// `go env -w`, so it repeats them. [`cached_results`] refuses any other old `go`.
 fn flags_for_old_go(environment: &[(String, String)]) -> Option<(String, String)> {
-    const FIRST_MINOR_VERSION_WITH_GODEBUG: u32 = 21;
     let variable = |name| value_of(name, environment).filter(|value| !value.is_empty());
     let go = std::env::split_paths(&variable("PATH")?)
         .find_map(|directory| directory.join("go").canonicalize().ok())?;
-    let version = fs::read_to_string(go.parent()?.with_file_name("VERSION")).ok()?;
-    let minor: u32 =
-        version.strip_prefix("go1.")?.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()?;
-    if minor >= FIRST_MINOR_VERSION_WITH_GODEBUG {
+    if !is_old_go(&go) {
         return None;
     }
     let saved_flags = || {
