@@ -1,18 +1,18 @@
 //! Recognizes test runners that may report a pass from their cache, without running the test.
 //!
 //! No variable turns off the caches of Bazel and Gradle, and their reports do not show a cached result. So
-//! this looks at the arguments of their processes, whichever script has started them. Variables do turn off
-//! the cache of Go, but a script or an image may replace them.
+//! this looks at the arguments of their processes, whichever script has started them. `GOFLAGS` does turn off
+//! the cache of Go, but a script or an image may have its own.
 
 use std::fmt;
 use std::fs::{self, File};
-use std::path::Path;
+use std::io::{self, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 
-use object::{Object as _, ObjectSection as _, ReadCache};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
-
-/// The start of the setting in `GODEBUG` that has a new value in each execution of a command.
-pub const FRESH_GO_SETTING: &str = "labrys=";
 
 /// A test runner whose cache an option turns off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,68 +101,85 @@ fn turns_off_go_cache(flag: &str) -> bool {
     flag == "-c" || flag.starts_with('-') && matches!(name, Some("count" | "bench" | "fuzz" | "shuffle"))
 }
 
-/// Returns whether `go test` may use its cache with these variables, which are as in `/proc/PID/environ`.
-fn leaves_go_cache_on(environment: &str, is_old: bool) -> bool {
-    let value = |name| environment.split('\0').find_map(|it| it.strip_prefix(name)).unwrap_or_default();
-    let is_fresh = !is_old && value("GODEBUG=").contains(FRESH_GO_SETTING);
-    !is_fresh && !value("GOFLAGS=").split_whitespace().any(turns_off_go_cache)
-}
-
-/// Returns whether `program` may be from a version of Go before 1.21, whose test cache ignores `GODEBUG`. A program in
-/// another language is not: it is a wrapper, which starts the real `go`.
-pub fn is_old_go(program: &Path) -> bool {
-    let Ok(cache) = File::open(program).map(ReadCache::new) else { return true };
-    let Ok(file) = object::File::parse(&cache) else { return false };
-    match file.section_by_name(".go.buildinfo") {
-        Some(section) => is_old_build_info(section.data().unwrap_or_default()),
-        // A packed program has no sections.
-        None => {
-            file.sections().next().is_none()
-                || [".note.go.buildid", ".go_export"].iter().any(|name| file.section_by_name(name).is_some())
-        }
+/// Returns the `GOFLAGS` of a process: its variable, or else the value in the file that `GOENV` names.
+fn go_flags_of(pid: i32) -> Option<String> {
+    const MAX_SETTINGS_BYTES: u64 = 1 << 20;
+    let environment = fs::read(format!("/proc/{pid}/environ")).ok()?;
+    let environment = String::from_utf8_lossy(&environment);
+    let value = |name| environment.split('\0').find_map(|it| it.strip_prefix(name));
+    if let Some(flags) = value("GOFLAGS=").filter(|flags| !flags.is_empty()) {
+        return Some(flags.to_owned());
     }
+    // A hostile process could name a device or a pipe.
+    let path = format!("/proc/{pid}/root/{}", value("GOENV=")?.strip_prefix('/')?);
+    fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+    let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path).ok()?;
+    saved_go_flags(&io::read_to_string(file.take(MAX_SETTINGS_BYTES)).ok()?).map(str::to_owned)
 }
 
-fn is_old_build_info(section: &[u8]) -> bool {
-    const FIRST_MINOR_VERSION_WITH_GODEBUG: u32 = 21;
-    /// Since Go 1.18, the version follows a header of 32 bytes and its own length. See Go's `debug/buildinfo`.
-    const VERSION_OFFSET: usize = 33;
-    let digits = section.get(VERSION_OFFSET..).and_then(|version| version.strip_prefix(b"go1.")?.get(..2));
-    let minor = digits.and_then(|digits| String::from_utf8_lossy(digits).parse::<u32>().ok());
-    minor.is_none_or(|minor| minor < FIRST_MINOR_VERSION_WITH_GODEBUG)
+/// Returns the value of `GOFLAGS` in `settings`, the content of the file that `go env -w` writes.
+pub fn saved_go_flags(settings: &str) -> Option<&str> {
+    settings.lines().rev().find_map(|line| line.strip_prefix("GOFLAGS="))
+}
+
+/// Tells the processes of one command from all others.
+///
+/// It is their soft limit on file locks, which Linux passes on but does not enforce. A variable would not
+/// survive `exec env -i`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark(pub u64);
+
+impl Mark {
+    /// Gives this mark to the process that `command` starts, and so to its descendants.
+    #[allow(unsafe_code, reason = "`pre_exec` has no safe form")]
+    pub fn put_on(self, command: &mut Command) {
+        let limit = Rlimit { current: Some(self.0), ..getrlimit(Resource::Locks) };
+        // SAFETY: the closure makes one system call, and neither allocates nor locks.
+        unsafe { command.pre_exec(move || Ok(setrlimit(Resource::Locks, limit)?)) };
+    }
+
+    fn of(pid: i32) -> Option<Mark> {
+        let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
+        let values = limits.lines().find_map(|line| line.strip_prefix("Max file locks"))?;
+        values.split_whitespace().next()?.parse().ok().map(Mark)
+    }
 }
 
 /// A process of a [`CachingRunner`] whose cache is on.
 #[derive(Debug)]
 pub struct CachingProcess {
     runner: CachingRunner,
-    /// Its environment and those of its ancestors, as in `/proc/PID/environ`. A script may clear its own.
-    environments: Vec<u8>,
+    /// Its mark and those of its ancestors, because `su` resets limits.
+    marks: Vec<Mark>,
 }
 
 impl CachingProcess {
     /// Looks at a process in `/proc`. Returns `None` if it is something else, or has ended.
     pub fn inspect(pid: i32) -> Option<CachingProcess> {
-        let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let runner = CachingRunner::of(&Vec::from_iter(String::from_utf8_lossy(&line).split('\0')))?;
+        let read_line = || fs::read(format!("/proc/{pid}/cmdline")).ok();
+        let line = read_line()?;
+        let text = String::from_utf8_lossy(&line);
+        let words = Vec::from_iter(text.split('\0'));
+        let runner = CachingRunner::of(&words).or_else(|| {
+            // It may have been started through a link with another name.
+            let program = fs::read_link(format!("/proc/{pid}/exe")).ok()?;
+            CachingRunner::of(&[&[program.to_str()?], &words[1..]].concat())
+        })?;
         if runner == CachingRunner::Go {
-            let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-            let is_old = is_old_go(format!("/proc/{pid}/exe").as_ref());
-            // Otherwise it has ended or become another program, and what was read says nothing.
-            let is_same = fs::read(format!("/proc/{pid}/cmdline")).ok()? == line;
-            if !is_same || !leaves_go_cache_on(&String::from_utf8_lossy(&environment), is_old) {
+            let is_off =
+                go_flags_of(pid).is_some_and(|flags| flags.split_whitespace().any(turns_off_go_cache));
+            // If it has ended or become another program meanwhile, missing flags say nothing.
+            if is_off || read_line()? != line {
                 return None;
             }
         }
         let ancestors = std::iter::successors(Some(pid), |pid| parent_of(*pid));
-        let environments = ancestors.filter_map(|pid| fs::read(format!("/proc/{pid}/environ")).ok());
-        Some(CachingProcess { runner, environments: environments.flatten().collect() })
+        Some(CachingProcess { runner, marks: ancestors.filter_map(Mark::of).collect() })
     }
 
-    /// Returns the runner, if the process or an ancestor has this `NAME=value` in its environment.
-    pub fn runner_under(&self, variable: &str) -> Option<CachingRunner> {
-        let mut variables = self.environments.split(|byte| *byte == 0);
-        variables.any(|other| other == variable.as_bytes()).then_some(self.runner)
+    /// Returns the runner, if the process or an ancestor has this mark.
+    pub fn runner_under(&self, mark: Mark) -> Option<CachingRunner> {
+        self.marks.contains(&mark).then_some(self.runner)
     }
 }
 
@@ -174,29 +191,6 @@ fn parent_of(pid: i32) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::CachingRunner::{self, Bazel, Go, Gradle};
-    use super::{is_old_build_info, leaves_go_cache_on};
-
-    #[test]
-    fn an_unknown_version_of_go_counts_as_old() {
-        for (version, is_old) in
-            [("go1.20.14", true), ("go1.21.0", false), ("go1.25rc1", false), ("devel", true), ("", true)]
-        {
-            assert_eq!(is_old_build_info(&[&[0; 33], version.as_bytes()].concat()), is_old, "{version}");
-        }
-    }
-
-    #[test]
-    fn only_a_count_turns_off_the_cache_of_an_old_go() {
-        for (environment, is_on_in_old_and_new) in [
-            ("", [true, true]),
-            ("GODEBUG=a=1\0GOFLAGS=-covermode=count", [true, true]),
-            ("A=1\0GODEBUG=a=1,labrys=7", [true, false]),
-            ("GOFLAGS=-v -count=1\0A=1", [false, false]),
-        ] {
-            let is_on = [true, false].map(|is_old| leaves_go_cache_on(environment, is_old));
-            assert_eq!(is_on, is_on_in_old_and_new, "{environment:?}");
-        }
-    }
 
     #[test]
     fn only_command_lines_that_may_skip_a_test_are_recognized() {

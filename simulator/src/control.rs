@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::caching_runner::CachingRunner;
+use crate::caching_runner::{CachingRunner, Mark};
 
 /// The start of the paths that are requests.
 pub const PREFIX: &str = "/labrys-simulator/";
@@ -96,8 +96,8 @@ pub enum Request {
     WatchForDeadlock,
     /// Replies with the stacks of the deadlocked threads, if a deadlock was detected.
     Deadlock,
-    /// Replies with a [`CachingRunner`] that was started under this `NAME=value`, or with null.
-    CachingRunner(String),
+    /// Replies with a [`CachingRunner`] that was started under this mark, or with null.
+    CachingRunner(Mark),
 }
 
 /// A fault that fires when a node sends a certain kind of message.
@@ -194,8 +194,8 @@ pub fn deadlock() -> io::Result<Vec<Vec<crate::probe::Frame>>> {
 ///
 /// # Errors
 /// As for [`request`].
-pub fn caching_runner(variable: &str) -> io::Result<Option<CachingRunner>> {
-    reply_to(&Request::CachingRunner(variable.to_owned()))
+pub fn caching_runner(mark: Mark) -> io::Result<Option<CachingRunner>> {
+    reply_to(&Request::CachingRunner(mark))
 }
 
 /// Sends [`Request::Changes`].

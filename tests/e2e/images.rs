@@ -378,14 +378,10 @@ services:
     project.write("compose.yaml", COMPOSE);
     project.write("main/helper_entry", ENTRY);
     project.labrys("system new db --from compose.yaml").expect_code(0);
-    project.shell("go list -f '{{context.ReleaseTags}}' runtime > versions");
-    let (code, words) =
-        if project.read("versions").contains("go1.21") { (0, "passed") } else { (USAGE, "Add -count=1") };
     for (line, code, words) in [
-        ("/go/go test .", code, words),
-        ("GODEBUG= /go/go test .", USAGE, "Add -count=1"),
-        ("GODEBUG= /go/go test -count=1 .", 0, "passed"),
-        ("GODEBUG= GOFLAGS=-count=1 /go/go test .", 0, "passed"),
+        ("/go/go test .", USAGE, "Add -count=1"),
+        ("/go/go test -count=1 .", 0, "passed"),
+        ("GOFLAGS=-count=1 /go/go test .", 0, "passed"),
     ] {
         project.write("main/singleton_driver_one", &format!("#!/bin/sh\n{line}\nredis-cli -h db ping"));
         project.shell("chmod +x main/*");

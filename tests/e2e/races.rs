@@ -235,17 +235,24 @@ fn tools_are_told_to_ignore_cached_passes() {
 fn a_runner_that_may_use_its_cache_is_refused_on_both_testbeds() {
     for (program, argument, option) in [
         ("bazel", "test", "--nocache_test_results"),
+        ("go", "test .", "-count=1"),
         ("java", "-Dorg.gradle.appname=gradlew", "--rerun-tasks"),
     ] {
-        // A shell stands in for the runner, and takes as long.
-        let script = format!("env -i ./{program} -c 'sleep 1; true' {argument} $1; true");
-        let project = project(&[("test.sh", &script)]);
+        // A shell stands in for the runner, and takes as long. Go's first argument is `test`, so the shell runs that file.
+        let file = if program == "go" { "" } else { "test" };
+        let line = format!("env -i ./{program} {file} {argument} $1");
+        let project = project(&[
+            ("test", "sleep 1; true"),
+            ("child.sh", &format!("{line}; true")),
+            ("exec.sh", &format!("exec {line}")),
+        ]);
         std::os::unix::fs::symlink("/bin/sh", project.path().join(program)).unwrap();
         for testbed in ["sim", "test"] {
-            run(project.path(), &format!("{testbed} -- sh test.sh"))
-                .expect_code(USAGE)
-                .expect_words(&[option]);
-            run(project.path(), &format!("{testbed} -- sh test.sh {option}")).expect_code(0);
+            for script in ["child.sh", "exec.sh"] {
+                let line = format!("{testbed} -- sh {script}");
+                run(project.path(), &line).expect_code(USAGE).expect_words(&[option]);
+                run(project.path(), &format!("{line} {option}")).expect_code(0);
+            }
         }
     }
 }

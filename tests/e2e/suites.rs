@@ -151,3 +151,12 @@ fn the_saved_flags_of_go_still_apply() {
     let mut command = labrys(project.path(), "test -- sh go.sh");
     finish(command.env_remove("GOFLAGS").env("GOENV", project.path().join("saved"))).expect_code(0);
 }
+
+#[requires("go")]
+#[test]
+fn a_script_that_repeats_a_go_test_runs_it_again_and_sees_no_flags_of_ours() {
+    let test = "package a\nimport (\"os/exec\"; \"testing\")\nfunc TestA(t *testing.T) { exec.Command(\"/bin/sh\", \"-c\", \"echo >> /run/count\").Run() }";
+    let script = "set -ex; [ ${GOFLAGS-unset} = unset ]; go test .; go test .; [ $(wc -l < /run/count) = 2 ]";
+    let project = project(&[("go.mod", "module a"), ("a_test.go", test), ("go.sh", script)]);
+    finish(labrys(project.path(), "test -- sh go.sh").env_remove("GOFLAGS")).expect_code(0);
+}

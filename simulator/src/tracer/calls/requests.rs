@@ -66,8 +66,8 @@ fn carry_out(call: &mut Call<'_>, request: Request) -> Result<Value, Errno> {
         Request::StandaloneCommand => world.is_standalone_command = true,
         Request::WatchForDeadlock => world.watches_for_deadlock_since_ns = Some(now_ns),
         Request::Deadlock => return serde_json::to_value(&world.deadlock).map_err(|_| Errno::INVAL),
-        Request::CachingRunner(variable) => {
-            let runner = world.caching_processes.iter().find_map(|process| process.runner_under(&variable));
+        Request::CachingRunner(mark) => {
+            let runner = world.caching_processes.iter().find_map(|process| process.runner_under(mark));
             return serde_json::to_value(runner).map_err(|_| Errno::INVAL);
         }
         Request::SetClock { machine, offset_ns, drift_ppm } => {

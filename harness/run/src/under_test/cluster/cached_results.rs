@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use labrys_simulator::caching_runner::{CachingProcess, CachingRunner};
+use labrys_simulator::caching_runner::{CachingProcess, CachingRunner, Mark};
 use labrys_simulator::control;
 
 use crate::config::invalid;
@@ -15,17 +15,17 @@ use crate::config::invalid;
 /// that a runner takes to find that there is nothing to do.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Calls `run`, which runs a command. `variable` is a `NAME=value` that only this command has.
+/// Calls `run`, which runs the command that has `mark`.
 ///
 /// A command that fails is refused too: its failed test may have a waiver, and the others would pass.
-pub(super) fn refuse_during<T>(variable: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
+pub(super) fn refuse_during<T>(mark: Mark, run: impl FnOnce() -> Result<T>) -> Result<T> {
     let (result, runner) = if control::is_inside() {
-        (run()?, control::caching_runner(variable))
+        (run()?, control::caching_runner(mark))
     } else {
         let older = processes().context("listing processes")?;
         std::thread::scope(|scope| {
             let (running, end) = mpsc::channel();
-            let watcher = scope.spawn(move || poll(variable, &older, &end));
+            let watcher = scope.spawn(move || poll(mark, &older, &end));
             let result = run()?;
             drop(running);
             anyhow::Ok((result, watcher.join().expect("polling does not panic")))
@@ -41,8 +41,8 @@ pub(super) fn refuse_during<T>(variable: &str, run: impl FnOnce() -> Result<T>) 
     Ok(result)
 }
 
-fn poll(variable: &str, older: &BTreeSet<i32>, end: &Receiver<()>) -> io::Result<Option<CachingRunner>> {
-    let runner_of = |pid: &i32| CachingProcess::inspect(*pid)?.runner_under(variable);
+fn poll(mark: Mark, older: &BTreeSet<i32>, end: &Receiver<()>) -> io::Result<Option<CachingRunner>> {
+    let runner_of = |pid: &i32| CachingProcess::inspect(*pid)?.runner_under(mark);
     while end.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         if let Some(runner) = processes()?.difference(older).find_map(runner_of) {
             return Ok(Some(runner));

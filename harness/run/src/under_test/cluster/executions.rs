@@ -13,11 +13,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::observer::AssertionOutcome;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
-use labrys_simulator::caching_runner::{FRESH_GO_SETTING, is_old_go};
+use labrys_simulator::caching_runner::{Mark, saved_go_flags};
 use labrys_simulator::{control, places};
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK, SIGKILL};
+use tempfile::NamedTempFile;
 use walkdir::WalkDir;
 
 use super::clients::python_path;
@@ -196,15 +197,16 @@ impl Cluster {
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         environment.extend(pytest_options(&words, &environment, &output)?);
         environment.push(fresh_go_debug(&environment)?);
-        environment.extend(flags_for_old_go(&environment));
+        let go_settings = go_settings_without_cache(&environment).context("copying the settings of Go")?;
+        environment.push(("GOENV".to_owned(), go_settings.path().to_string_lossy().into_owned()));
         environment.extend(RERUN_TASKS.map(|name| (name.to_owned(), "true".to_owned())));
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
         let replies = Replies::watch().context("watching for replies to the command")?;
-        let own_variable = format!("{HISTORIES_VARIABLE}={}", output.display());
-        let exit_code = cached_results::refuse_during(&own_variable, || {
-            exit_code(&mut command, host.as_ref(), execution.within)
-        })?;
+        let mark = Mark(number as u64);
+        mark.put_on(&mut command);
+        let exit_code =
+            cached_results::refuse_during(mark, || exit_code(&mut command, host.as_ref(), execution.within))?;
         let has_replies = replies.have_come()?;
         let deadlock = if exit_code == Some(128 + SIGKILL) && control::is_inside() {
             log_deadlock(&log)?
@@ -293,36 +295,28 @@ impl Cluster {
     }
 }
 
-/// Returns a value of `GODEBUG` that no earlier execution has had. Go ignores settings that it does not know, but caches the result of a
-/// test only for the same value. So the tests run, whichever script starts them and wherever its cache is.
+/// Returns a value of `GODEBUG` that no earlier execution has had. Go ignores settings that it does not know, but since 1.21 it caches the
+/// result of a test only for the same value. This covers a `go test` that [`cached_results`] does not see.
 fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> {
     const NAME: &str = "GODEBUG";
     let mut settings = Vec::from_iter(value_of(NAME, environment));
-    settings.push(format!("{FRESH_GO_SETTING}{}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
+    settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
     Ok((NAME.to_owned(), settings.join(",")))
 }
 
-/// Returns `GOFLAGS` with `-count=1` if the `go` in `PATH` is so old that its cache ignores `GODEBUG`. The variable replaces the flags of
-/// `go env -w`, so it repeats them. [`cached_results`] refuses any other old `go`.
-fn flags_for_old_go(environment: &[(String, String)]) -> Option<(String, String)> {
+/// Returns a copy of the settings of `go env -w`, with `-count=1` among its flags. Setting the variable `GOFLAGS` instead would change
+/// scripts that read it: a Makefile with `GOFLAGS ?= -tags=slow` would leave out tests.
+fn go_settings_without_cache(environment: &[(String, String)]) -> io::Result<NamedTempFile> {
     let variable = |name| value_of(name, environment).filter(|value| !value.is_empty());
-    let go = std::env::split_paths(&variable("PATH")?)
-        .find_map(|directory| directory.join("go").canonicalize().ok())?;
-    if !is_old_go(&go) {
-        return None;
-    }
-    let saved_flags = || {
-        let settings = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")? + "/.config"));
-        let file = variable("GOENV").or_else(|| Some(settings? + "/go/env"))?;
-        fs::read_to_string(file)
-            .ok()?
-            .lines()
-            .find_map(|line| line.strip_prefix("GOFLAGS="))
-            .map(str::to_owned)
-    };
-    let flags = variable("GOFLAGS").or_else(saved_flags).unwrap_or_default();
-    // It comes first, so that a count of the user's own prevails.
-    Some(("GOFLAGS".to_owned(), format!("-count=1 {flags}")))
+    let directory = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")? + "/.config"));
+    let file = variable("GOENV").or_else(|| Some(directory? + "/go/env"));
+    let settings = file.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+    // They may hold a password, so the copy is not in the run directory. This `/run` ends with the run.
+    let mut copy = NamedTempFile::new_in("/run").or_else(|_| NamedTempFile::new())?;
+    // Ours comes first, so that a count of the user's own prevails.
+    let flags = format!("-count=1 {}", saved_go_flags(&settings).unwrap_or_default());
+    copy.write_all(format!("{settings}\nGOFLAGS={flags}\n").as_bytes())?;
+    Ok(copy)
 }
 
 /// Returns the value that a command would get: the last in `environment`, or else ours.
