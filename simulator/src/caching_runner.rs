@@ -4,15 +4,19 @@
 //! this looks at the arguments of their processes, whichever script has started them. `GOFLAGS` does turn off
 //! the cache of Go, but a script or an image may have its own.
 
-use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
+
+/// The variable that names the default file of Go's settings, if `GOENV` names our copy of it.
+pub const ORIGINAL_GO_SETTINGS: &str = "LABRYS_ORIGINAL_GOENV";
+
+const MARK_VARIABLE: &str = "LABRYS_MARK";
 
 /// A test runner whose cache an option turns off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,27 +24,27 @@ use serde::{Deserialize, Serialize};
 pub enum CachingRunner {
     Bazel,
     Go,
+    /// A script has given Go another home, but our `GOENV` hides the settings there. They may select other tests.
+    GoWithHiddenSettings,
     Gradle,
 }
 
-impl fmt::Display for CachingRunner {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            CachingRunner::Bazel => "Bazel",
-            CachingRunner::Go => "`go test`",
-            CachingRunner::Gradle => "Gradle",
-        })
-    }
-}
-
 impl CachingRunner {
-    /// Returns the option that makes it run every test.
-    pub fn rerun_option(self) -> &'static str {
-        match self {
-            CachingRunner::Bazel => "--nocache_test_results",
-            CachingRunner::Go => "-count=1",
-            CachingRunner::Gradle => "--rerun-tasks",
-        }
+    /// Says why a command that starts it is refused, and what to change.
+    pub fn refusal(self) -> String {
+        let (name, option) = match self {
+            CachingRunner::Bazel => ("Bazel", "--nocache_test_results"),
+            CachingRunner::Go => ("`go test`", "-count=1"),
+            CachingRunner::Gradle => ("Gradle", "--rerun-tasks"),
+            CachingRunner::GoWithHiddenSettings => {
+                return "it starts Go with another HOME or XDG_CONFIG_HOME, but Labrys has set GOENV. \
+                        Unset GOENV there, and add -count=1 to `go test`"
+                    .to_owned();
+            }
+        };
+        format!(
+            "it starts {name}, which skips tests that have passed before. Add {option} to each command line of {name}"
+        )
     }
 
     /// Returns the runner that this command line starts, unless it has the option.
@@ -101,20 +105,45 @@ fn turns_off_go_cache(flag: &str) -> bool {
     flag == "-c" || flag.starts_with('-') && matches!(name, Some("count" | "bench" | "fuzz" | "shuffle"))
 }
 
-/// Returns the `GOFLAGS` of a process: its variable, or else the value in the file that `GOENV` names.
-fn go_flags_of(pid: i32) -> Option<String> {
-    const MAX_SETTINGS_BYTES: u64 = 1 << 20;
+/// Returns a variable of a process, unless it is empty.
+fn variable_of(pid: i32, name: &str) -> Option<String> {
     let environment = fs::read(format!("/proc/{pid}/environ")).ok()?;
     let environment = String::from_utf8_lossy(&environment);
-    let value = |name| environment.split('\0').find_map(|it| it.strip_prefix(name));
-    if let Some(flags) = value("GOFLAGS=").filter(|flags| !flags.is_empty()) {
-        return Some(flags.to_owned());
-    }
+    let value = environment.split('\0').find_map(|it| it.strip_prefix(name)?.strip_prefix('='))?;
+    (!value.is_empty()).then(|| value.to_owned())
+}
+
+/// Returns the content of the file that a process has at this absolute path, if its user may read it.
+fn file_of(pid: i32, path: &str) -> Option<String> {
+    const MAX_BYTES: u64 = 1 << 20;
+    let path = format!("/proc/{pid}/root/{}", path.strip_prefix('/')?);
+    let user = fs::metadata(format!("/proc/{pid}")).ok()?.uid();
     // A hostile process could name a device or a pipe.
-    let path = format!("/proc/{pid}/root/{}", value("GOENV=")?.strip_prefix('/')?);
-    fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+    let status = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+    if ![0, status.uid()].contains(&user) && status.mode() & libc::S_IROTH == 0 {
+        return None;
+    }
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path).ok()?;
-    saved_go_flags(&io::read_to_string(file.take(MAX_SETTINGS_BYTES)).ok()?).map(str::to_owned)
+    io::read_to_string(file.take(MAX_BYTES)).ok()
+}
+
+/// Returns the `GOFLAGS` of a process: its variable, or else the value in the file that `GOENV` names.
+fn go_flags_of(pid: i32) -> Option<String> {
+    let saved = || saved_go_flags(&file_of(pid, &variable_of(pid, "GOENV")?)?).map(str::to_owned);
+    variable_of(pid, "GOFLAGS").or_else(saved)
+}
+
+/// See [`CachingRunner::GoWithHiddenSettings`].
+fn has_hidden_go_settings(pid: i32) -> bool {
+    let variable = |name| variable_of(pid, name);
+    let (Some(_), Some(original)) = (variable("GOENV"), variable(ORIGINAL_GO_SETTINGS)) else { return false };
+    default_go_settings(variable).is_some_and(|own| file_of(pid, &own) != file_of(pid, &original))
+}
+
+/// Returns the path of the file that `go env -w` writes if `GOENV` is not set.
+pub fn default_go_settings(variable: impl Fn(&'static str) -> Option<String>) -> Option<String> {
+    let directory = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")? + "/.config"))?;
+    Some(directory + "/go/env")
 }
 
 /// Returns the value of `GOFLAGS` in `settings`, the content of the file that `go env -w` writes.
@@ -124,8 +153,8 @@ pub fn saved_go_flags(settings: &str) -> Option<&str> {
 
 /// Tells the processes of one command from all others.
 ///
-/// It is their soft limit on file locks, which Linux passes on but does not enforce. A variable would not
-/// survive `exec env -i`.
+/// It is in a variable, and also their soft limit on file locks, which Linux passes on but does not enforce.
+/// The limit survives `exec env -i`, and the variable survives `ulimit`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark(pub u64);
 
@@ -134,14 +163,22 @@ impl Mark {
     #[allow(unsafe_code, reason = "`pre_exec` has no safe form")]
     pub fn put_on(self, command: &mut Command) {
         let limit = Rlimit { current: Some(self.0), ..getrlimit(Resource::Locks) };
+        let set_limit = move || {
+            // Under a lower hard limit, the variable must do.
+            let _ = setrlimit(Resource::Locks, limit);
+            Ok(())
+        };
         // SAFETY: the closure makes one system call, and neither allocates nor locks.
-        unsafe { command.pre_exec(move || Ok(setrlimit(Resource::Locks, limit)?)) };
+        unsafe { command.pre_exec(set_limit) };
+        command.env(MARK_VARIABLE, self.0.to_string());
     }
 
-    fn of(pid: i32) -> Option<Mark> {
-        let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
-        let values = limits.lines().find_map(|line| line.strip_prefix("Max file locks"))?;
-        values.split_whitespace().next()?.parse().ok().map(Mark)
+    fn of(pid: i32) -> Vec<Mark> {
+        let limits = fs::read_to_string(format!("/proc/{pid}/limits")).unwrap_or_default();
+        let limit =
+            limits.lines().find_map(|line| line.strip_prefix("Max file locks")?.split_whitespace().next());
+        let variable = variable_of(pid, MARK_VARIABLE);
+        [limit, variable.as_deref()].into_iter().filter_map(|text| text?.parse().ok().map(Mark)).collect()
     }
 }
 
@@ -149,7 +186,7 @@ impl Mark {
 #[derive(Debug)]
 pub struct CachingProcess {
     runner: CachingRunner,
-    /// Its mark and those of its ancestors, because `su` resets limits.
+    /// Its mark and those of its ancestors, because `su -` removes it.
     marks: Vec<Mark>,
 }
 
@@ -160,21 +197,22 @@ impl CachingProcess {
         let line = read_line()?;
         let text = String::from_utf8_lossy(&line);
         let words = Vec::from_iter(text.split('\0'));
-        let runner = CachingRunner::of(&words).or_else(|| {
-            // It may have been started through a link with another name.
-            let program = fs::read_link(format!("/proc/{pid}/exe")).ok()?;
-            CachingRunner::of(&[&[program.to_str()?], &words[1..]].concat())
-        })?;
-        if runner == CachingRunner::Go {
-            let is_off =
-                go_flags_of(pid).is_some_and(|flags| flags.split_whitespace().any(turns_off_go_cache));
-            // If it has ended or become another program meanwhile, missing flags say nothing.
-            if is_off || read_line()? != line {
-                return None;
-            }
+        // It may have been started through a link with another name.
+        let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
+        let name = program.file_name().unwrap_or_default().to_string_lossy();
+        let runner = if is_name_of_go(&name) && words.contains(&"test") && has_hidden_go_settings(pid) {
+            CachingRunner::GoWithHiddenSettings
+        } else {
+            CachingRunner::of(&words).or_else(|| CachingRunner::of(&[&[&*name], &words[1..]].concat()))?
+        };
+        let is_off = runner == CachingRunner::Go
+            && go_flags_of(pid).is_some_and(|flags| flags.split_whitespace().any(turns_off_go_cache));
+        // If it has ended or become another program meanwhile, what was read says nothing.
+        if is_off || read_line()? != line {
+            return None;
         }
         let ancestors = std::iter::successors(Some(pid), |pid| parent_of(*pid));
-        Some(CachingProcess { runner, marks: ancestors.filter_map(Mark::of).collect() })
+        Some(CachingProcess { runner, marks: ancestors.flat_map(Mark::of).collect() })
     }
 
     /// Returns the runner, if the process or an ancestor has this mark.

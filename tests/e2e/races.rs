@@ -243,7 +243,7 @@ fn a_runner_that_may_use_its_cache_is_refused_on_both_testbeds() {
         let line = format!("env -i ./{program} {file} {argument} $1");
         let project = project(&[
             ("test", "sleep 1; true"),
-            ("child.sh", &format!("{line}; true")),
+            ("child.sh", &format!("prlimit --pid $$ --locks=1000:; {line}; true")),
             ("exec.sh", &format!("exec {line}")),
         ]);
         std::os::unix::fs::symlink("/bin/sh", project.path().join(program)).unwrap();

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use labrys_prerequisites::requires;
 
-use crate::common::{INVALID, UNKNOWN, finish, labrys, run};
+use crate::common::{INVALID, UNKNOWN, USAGE, finish, labrys, run};
 use crate::services::project;
 
 /// In both suites, the words in the file `broken` say what goes wrong.
@@ -159,4 +159,18 @@ fn a_script_that_repeats_a_go_test_runs_it_again_and_sees_no_flags_of_ours() {
     let script = "set -ex; [ ${GOFLAGS-unset} = unset ]; go test .; go test .; [ $(wc -l < /run/count) = 2 ]";
     let project = project(&[("go.mod", "module a"), ("a_test.go", test), ("go.sh", script)]);
     finish(labrys(project.path(), "test -- sh go.sh").env_remove("GOFLAGS")).expect_code(0);
+}
+
+#[requires("go")]
+#[test]
+fn the_settings_of_go_that_a_script_brings_are_not_ignored() {
+    let test = "//go:build slow\npackage a\nimport \"testing\"\nfunc TestA(t *testing.T) { t.Fail() }";
+    let script = "mkdir -p go; echo GOFLAGS=-tags=slow > go/env; $*; XDG_CONFIG_HOME=$PWD go test -count=1 .";
+    let project =
+        project(&[("go.mod", "module a"), ("a.go", "package a"), ("a_test.go", test), ("go.sh", script)]);
+    let run = |line| finish(labrys(project.path(), line).env_remove("GOFLAGS").env_remove("GOENV"));
+    run("sim --seed 1 -- sh go.sh").expect_code(USAGE).expect_words(&["Unset GOENV"]);
+    run("test -- sh go.sh unset GOENV").expect_code(INVALID);
+    let log = fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log")).unwrap();
+    assert!(log.contains("--- FAIL: TestA"), "{log}");
 }

@@ -32,11 +32,7 @@ pub(super) fn refuse_during<T>(mark: Mark, run: impl FnOnce() -> Result<T>) -> R
         })?
     };
     if let Some(runner) = runner.context("watching the processes of the command")? {
-        let option = runner.rerun_option();
-        let reason = format!(
-            "it starts {runner}, which skips tests that have passed before. Add {option} to each command line of {runner}"
-        );
-        bail!(invalid("command", reason));
+        bail!(invalid("command", runner.refusal()));
     }
     Ok(result)
 }

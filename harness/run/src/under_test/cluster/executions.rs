@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::observer::AssertionOutcome;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
-use labrys_simulator::caching_runner::{Mark, saved_go_flags};
+use labrys_simulator::caching_runner::{Mark, ORIGINAL_GO_SETTINGS, default_go_settings, saved_go_flags};
 use labrys_simulator::{control, places};
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
@@ -197,8 +197,7 @@ impl Cluster {
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         environment.extend(pytest_options(&words, &environment, &output)?);
         environment.push(fresh_go_debug(&environment)?);
-        let go_settings = go_settings_without_cache(&environment).context("copying the settings of Go")?;
-        environment.push(("GOENV".to_owned(), go_settings.path().to_string_lossy().into_owned()));
+        let _go_settings = turn_off_go_cache(&mut environment).context("copying the settings of Go")?;
         environment.extend(RERUN_TASKS.map(|name| (name.to_owned(), "true".to_owned())));
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
@@ -304,18 +303,21 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
     Ok((NAME.to_owned(), settings.join(",")))
 }
 
-/// Returns a copy of the settings of `go env -w`, with `-count=1` among its flags. Setting the variable `GOFLAGS` instead would change
-/// scripts that read it: a Makefile with `GOFLAGS ?= -tags=slow` would leave out tests.
-fn go_settings_without_cache(environment: &[(String, String)]) -> io::Result<NamedTempFile> {
+/// Points `GOENV` at a copy of the settings of `go env -w` with `-count=1` among its flags, and returns that file. Setting `GOFLAGS` instead
+/// would change scripts that read it: a Makefile with `GOFLAGS ?= -tags=slow` would leave out tests.
+fn turn_off_go_cache(environment: &mut Vec<(String, String)>) -> io::Result<NamedTempFile> {
     let variable = |name| value_of(name, environment).filter(|value| !value.is_empty());
-    let directory = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")? + "/.config"));
-    let file = variable("GOENV").or_else(|| Some(directory? + "/go/env"));
-    let settings = file.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+    let chosen = variable("GOENV");
+    let default = default_go_settings(variable).filter(|_| chosen.is_none());
+    let settings =
+        chosen.or(default.clone()).and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
     // They may hold a password, so the copy is not in the run directory. This `/run` ends with the run.
     let mut copy = NamedTempFile::new_in("/run").or_else(|_| NamedTempFile::new())?;
     // Ours comes first, so that a count of the user's own prevails.
     let flags = format!("-count=1 {}", saved_go_flags(&settings).unwrap_or_default());
     copy.write_all(format!("{settings}\nGOFLAGS={flags}\n").as_bytes())?;
+    environment.push(("GOENV".to_owned(), copy.path().to_string_lossy().into_owned()));
+    environment.extend(default.map(|file| (ORIGINAL_GO_SETTINGS.to_owned(), file)));
     Ok(copy)
 }
 
