@@ -12,10 +12,9 @@ use std::process::Command;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
-/// The variable that names the default file of Go's settings, if `GOENV` names our copy of it.
-pub const ORIGINAL_GO_SETTINGS: &str = "LABRYS_ORIGINAL_GOENV";
-
+const GO_COPY_PREFIX: &str = "labrys-goenv-";
 const MARK_VARIABLE: &str = "LABRYS_MARK";
 
 /// A test runner whose cache an option turns off.
@@ -24,7 +23,7 @@ const MARK_VARIABLE: &str = "LABRYS_MARK";
 pub enum CachingRunner {
     Bazel,
     Go,
-    /// A script has given Go another home, but our `GOENV` hides the settings there. They may select other tests.
+    /// A script has given Go other settings, for example in another home, but our `GOENV` hides them. They may select other tests.
     GoWithHiddenSettings,
     Gradle,
 }
@@ -37,8 +36,8 @@ impl CachingRunner {
             CachingRunner::Go => ("`go test`", "-count=1"),
             CachingRunner::Gradle => ("Gradle", "--rerun-tasks"),
             CachingRunner::GoWithHiddenSettings => {
-                return "it starts Go with another HOME or XDG_CONFIG_HOME, but Labrys has set GOENV. \
-                        Unset GOENV there, and add -count=1 to `go test`"
+                return "it changes the saved settings of Go, but Labrys has pointed GOENV at a copy. \
+                        Unset GOENV at the top of the script, and add -count=1 to `go test`"
                     .to_owned();
             }
         };
@@ -136,8 +135,14 @@ fn go_flags_of(pid: i32) -> Option<String> {
 /// See [`CachingRunner::GoWithHiddenSettings`].
 fn has_hidden_go_settings(pid: i32) -> bool {
     let variable = |name| variable_of(pid, name);
-    let (Some(_), Some(original)) = (variable("GOENV"), variable(ORIGINAL_GO_SETTINGS)) else { return false };
-    default_go_settings(variable).is_some_and(|own| file_of(pid, &own) != file_of(pid, &original))
+    let Some(copy) = variable("GOENV").filter(|path| path.contains(GO_COPY_PREFIX)) else { return false };
+    let own = default_go_settings(variable).and_then(|path| file_of(pid, &path)).unwrap_or_default();
+    !copy.contains(&prefix_of_go_copy(&own))
+}
+
+/// Returns how the name of our copy of these settings must start. It shows later whether the copy is still true.
+pub fn prefix_of_go_copy(settings: &str) -> String {
+    format!("{GO_COPY_PREFIX}{:016x}-", xxh3_64(settings.as_bytes()))
 }
 
 /// Returns the path of the file that `go env -w` writes if `GOENV` is not set.
@@ -194,13 +199,14 @@ impl CachingProcess {
     /// Looks at a process in `/proc`. Returns `None` if it is something else, or has ended.
     pub fn inspect(pid: i32) -> Option<CachingProcess> {
         let read_line = || fs::read(format!("/proc/{pid}/cmdline")).ok();
-        let line = read_line()?;
+        // It is empty in the middle of an `exec`, when the environment is not there yet either.
+        let line = read_line().filter(|line| !line.is_empty())?;
         let text = String::from_utf8_lossy(&line);
         let words = Vec::from_iter(text.split('\0'));
         // It may have been started through a link with another name.
         let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         let name = program.file_name().unwrap_or_default().to_string_lossy();
-        let runner = if is_name_of_go(&name) && words.contains(&"test") && has_hidden_go_settings(pid) {
+        let runner = if is_name_of_go(&name) && has_hidden_go_settings(pid) {
             CachingRunner::GoWithHiddenSettings
         } else {
             CachingRunner::of(&words).or_else(|| CachingRunner::of(&[&[&*name], &words[1..]].concat()))?

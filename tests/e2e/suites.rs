@@ -146,10 +146,17 @@ fn a_success_from_the_cache_of_go_does_not_count() {
 #[requires("go")]
 #[test]
 fn the_saved_flags_of_go_still_apply() {
-    let project =
-        project(&[("saved", "GOFLAGS=-tags=slow\n"), ("go.sh", "go env GOFLAGS | grep -e -tags=slow")]);
-    let mut command = labrys(project.path(), "test -- sh go.sh");
-    finish(command.env_remove("GOFLAGS").env("GOENV", project.path().join("saved"))).expect_code(0);
+    let project = project(&[("go.sh", "go env GOFLAGS | grep -e -tags=slow")]);
+    fs::create_dir_all(project.path().join(".config/go")).unwrap();
+    fs::write(project.path().join(".config/go/env"), "GOFLAGS=-tags=slow\n").unwrap();
+    // Of these variables, the simulator passes on only `HOME`.
+    for (testbed, name, path) in
+        [("test", "GOENV", ".config/go/env"), ("test", "XDG_CONFIG_HOME", ".config"), ("sim", "HOME", "")]
+    {
+        let mut command = labrys(project.path(), &format!("{testbed} -- sh go.sh"));
+        command.env_remove("GOFLAGS").env_remove("GOENV");
+        finish(command.env(name, project.path().join(path))).expect_code(0);
+    }
 }
 
 #[requires("go")]
@@ -173,4 +180,17 @@ fn the_settings_of_go_that_a_script_brings_are_not_ignored() {
     run("test -- sh go.sh unset GOENV").expect_code(INVALID);
     let log = fs::read_to_string(project.path().join("labrys-runs/latest/nodes/n1/command-1.log")).unwrap();
     assert!(log.contains("--- FAIL: TestA"), "{log}");
+}
+
+#[requires("go")]
+#[test]
+fn any_command_of_go_is_refused_if_our_copy_of_its_settings_is_stale() {
+    for (last_step, code) in [
+        ("XDG_CONFIG_HOME=$PWD go version", USAGE),
+        ("XDG_CONFIG_HOME=$PWD GOENV=$PWD/go/env go version", 0),
+        ("go env -w CGO_ENABLED=0", USAGE),
+    ] {
+        let script = format!("set -e; mkdir go; echo CGO_ENABLED=0 > go/env; {last_step}");
+        run(project(&[("go.sh", &script)]).path(), "sim -- sh go.sh").expect_code(code);
+    }
 }

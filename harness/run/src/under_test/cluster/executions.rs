@@ -13,7 +13,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::observer::AssertionOutcome;
 use labrys_host::{CLIENTS, DaemonSpec, Host};
-use labrys_simulator::caching_runner::{Mark, ORIGINAL_GO_SETTINGS, default_go_settings, saved_go_flags};
+use labrys_simulator::caching_runner::{
+    CachingRunner, Mark, default_go_settings, prefix_of_go_copy, saved_go_flags,
+};
 use labrys_simulator::{control, places};
 use labrys_testbed::image::{Image, Launcher};
 use labrys_testbed::{HARNESS_ADDRESS, LocalHost};
@@ -197,7 +199,7 @@ impl Cluster {
         environment.push((HISTORIES_VARIABLE.to_owned(), output.to_string_lossy().into_owned()));
         environment.extend(pytest_options(&words, &environment, &output)?);
         environment.push(fresh_go_debug(&environment)?);
-        let _go_settings = turn_off_go_cache(&mut environment).context("copying the settings of Go")?;
+        let go_settings = turn_off_go_cache(&mut environment).context("copying the settings of Go")?;
         environment.extend(RERUN_TASKS.map(|name| (name.to_owned(), "true".to_owned())));
         let log = output.with_extension("log");
         let mut command = self.command(&words, &environment, &execution.working_directory, &log)?;
@@ -206,6 +208,7 @@ impl Cluster {
         mark.put_on(&mut command);
         let exit_code =
             cached_results::refuse_during(mark, || exit_code(&mut command, host.as_ref(), execution.within))?;
+        go_settings.map_or(Ok(()), GoSettings::refuse_if_changed)?;
         let has_replies = replies.have_come()?;
         let deadlock = if exit_code == Some(128 + SIGKILL) && control::is_inside() {
             log_deadlock(&log)?
@@ -303,22 +306,41 @@ fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> 
     Ok((NAME.to_owned(), settings.join(",")))
 }
 
+/// The file that a command's `GOENV` names, and what we wrote to it.
+struct GoSettings {
+    copy: NamedTempFile,
+    content: String,
+}
+
+impl GoSettings {
+    /// A `go env -w` changes only the copy, so later commands and steps without our `GOENV` would miss it.
+    fn refuse_if_changed(self) -> Result<()> {
+        if fs::read_to_string(&self.copy).is_ok_and(|content| content != self.content) {
+            bail!(invalid("command", CachingRunner::GoWithHiddenSettings.refusal()));
+        }
+        Ok(())
+    }
+}
+
 /// Points `GOENV` at a copy of the settings of `go env -w` with `-count=1` among its flags, and returns that file. Setting `GOFLAGS` instead
-/// would change scripts that read it: a Makefile with `GOFLAGS ?= -tags=slow` would leave out tests.
-fn turn_off_go_cache(environment: &mut Vec<(String, String)>) -> io::Result<NamedTempFile> {
+/// would change scripts that read it: a Makefile with `GOFLAGS ?= -tags=slow` would leave out tests. A `GOENV` of the user's own stays.
+fn turn_off_go_cache(environment: &mut Vec<(String, String)>) -> io::Result<Option<GoSettings>> {
     let variable = |name| value_of(name, environment).filter(|value| !value.is_empty());
-    let chosen = variable("GOENV");
-    let default = default_go_settings(variable).filter(|_| chosen.is_none());
+    if variable("GOENV").is_some() {
+        return Ok(None);
+    }
     let settings =
-        chosen.or(default.clone()).and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+        default_go_settings(variable).and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+    let prefix = prefix_of_go_copy(&settings);
     // They may hold a password, so the copy is not in the run directory. This `/run` ends with the run.
-    let mut copy = NamedTempFile::new_in("/run").or_else(|_| NamedTempFile::new())?;
+    let mut copy =
+        NamedTempFile::with_prefix_in(&prefix, "/run").or_else(|_| NamedTempFile::with_prefix(&prefix))?;
     // Ours comes first, so that a count of the user's own prevails.
     let flags = format!("-count=1 {}", saved_go_flags(&settings).unwrap_or_default());
-    copy.write_all(format!("{settings}\nGOFLAGS={flags}\n").as_bytes())?;
+    let content = format!("{settings}\nGOFLAGS={flags}\n");
+    copy.write_all(content.as_bytes())?;
     environment.push(("GOENV".to_owned(), copy.path().to_string_lossy().into_owned()));
-    environment.extend(default.map(|file| (ORIGINAL_GO_SETTINGS.to_owned(), file)));
-    Ok(copy)
+    Ok(Some(GoSettings { copy, content }))
 }
 
 /// Returns the value that a command would get: the last in `environment`, or else ours.
