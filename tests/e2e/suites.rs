@@ -189,6 +189,7 @@ fn any_command_of_go_is_refused_if_our_copy_of_its_settings_is_stale() {
         ("XDG_CONFIG_HOME=$PWD go version", USAGE),
         ("XDG_CONFIG_HOME=$PWD GOENV=$PWD/go/env go version", 0),
         ("go env -w CGO_ENABLED=0", USAGE),
+        ("rm $GOENV", USAGE),
     ] {
         let script = format!("set -e; mkdir go; echo CGO_ENABLED=0 > go/env; {last_step}");
         run(project(&[("go.sh", &script)]).path(), "sim -- sh go.sh").expect_code(code);

@@ -315,7 +315,7 @@ struct GoSettings {
 impl GoSettings {
     /// A `go env -w` changes only the copy, so later commands and steps without our `GOENV` would miss it.
     fn refuse_if_changed(self) -> Result<()> {
-        if fs::read_to_string(&self.copy).is_ok_and(|content| content != self.content) {
+        if fs::read_to_string(&self.copy).ok() != Some(self.content) {
             bail!(invalid("command", CachingRunner::GoWithHiddenSettings.refusal()));
         }
         Ok(())
