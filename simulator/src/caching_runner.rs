@@ -36,8 +36,9 @@ impl CachingRunner {
             CachingRunner::Go => ("`go test`", "-count=1"),
             CachingRunner::Gradle => ("Gradle", "--rerun-tasks"),
             CachingRunner::GoWithHiddenSettings => {
-                return "it changes the saved settings of Go, but Labrys has pointed GOENV at a copy. \
-                        Unset GOENV at the top of the script, and add -count=1 to `go test`"
+                return "it gives Go another home directory or changes its saved settings, but Labrys has \
+                        pointed GOENV at a copy of those settings. Unset GOENV, and add -count=1 to each \
+                        `go test`, as in `env -u GOENV go test -count=1 ./...`"
                     .to_owned();
             }
         };
