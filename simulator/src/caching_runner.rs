@@ -31,20 +31,26 @@ pub enum CachingRunner {
 impl CachingRunner {
     /// Says why a command that starts it is refused, and what to change.
     pub fn refusal(self) -> String {
-        let (name, option) = match self {
-            CachingRunner::Bazel => ("Bazel", "--nocache_test_results"),
-            CachingRunner::Go => ("`go test`", "-count=1"),
-            CachingRunner::Gradle => ("Gradle", "--rerun-tasks"),
+        let reason = match self {
+            CachingRunner::Bazel => {
+                "it starts Bazel, which skips tests that have passed before. \
+                 Add --nocache_test_results to each command line of Bazel"
+            }
+            CachingRunner::Go => {
+                "it starts `go test`, which skips tests that have passed before. Labrys cannot prevent that \
+                 in an image, under `env -i`, or if GOFLAGS or GOENV is set. Add -count=1 to each `go test`"
+            }
             CachingRunner::GoWithHiddenSettings => {
-                return "it gives Go another home directory or changes its saved settings, but Labrys has \
-                        pointed GOENV at a copy of those settings. Unset GOENV, and add -count=1 to each \
-                        `go test`, as in `env -u GOENV go test -count=1 ./...`"
-                    .to_owned();
+                "it gives Go another home directory or changes its saved settings, but Labrys has \
+                 pointed GOENV at a copy of those settings. Unset GOENV, and add -count=1 to each \
+                 `go test`, as in `env -u GOENV go test -count=1 ./...`"
+            }
+            CachingRunner::Gradle => {
+                "it starts Gradle, which skips tests that have passed before. \
+                 Add --rerun-tasks to each command line of Gradle"
             }
         };
-        format!(
-            "it starts {name}, which skips tests that have passed before. Add {option} to each command line of {name}"
-        )
+        reason.to_owned()
     }
 
     /// Returns the runner that this command line starts, unless it has the option.
@@ -91,12 +97,24 @@ fn is_caching_go(arguments: &[&str]) -> bool {
         ["test", rest @ ..] => {
             // Without a package, Go tests the current directory, and never caches that.
             let may_name_package = rest.iter().any(|word| !word.is_empty() && !word.starts_with('-'));
-            may_name_package && !rest.iter().copied().any(turns_off_go_cache)
+            // In `-tags $EMPTY -count=1`, Go takes the count for a tag.
+            let has_flag =
+                arguments.windows(2).any(|pair| !takes_any_text(pair[0]) && turns_off_go_cache(pair[1]));
+            may_name_package && !has_flag
         }
         ["-C" | "--C", _, rest @ ..] => is_caching_go(rest),
         [flag, rest @ ..] => flag.starts_with('-') && is_caching_go(rest),
         [] => false,
     }
+}
+
+/// Returns whether Go accepts the next word as the value of this flag, even if that word looks like a flag.
+fn takes_any_text(flag: &str) -> bool {
+    const NAMES: [&str; 9] =
+        ["tags", "run", "skip", "coverpkg", "coverprofile", "outputdir", "o", "installsuffix", "pkgdir"];
+    let Some(name) = flag.strip_prefix('-') else { return false };
+    let name = name.trim_start_matches('-').trim_start_matches("test.");
+    NAMES.contains(&name) || name.ends_with("flags") && !name.contains('=')
 }
 
 /// With `-c`, the tests are only compiled.
@@ -252,6 +270,10 @@ mod tests {
             ("go-1.22 -C api test .", Some(Go)),
             ("go test . -count 2", None),
             ("go test -c .", None),
+            ("go test -tags -count=1 .", Some(Go)),
+            ("go test -ldflags -count=1 .", Some(Go)),
+            ("go test -tags=flags -count=1 .", None),
+            ("go test -run run -count=1 .", None),
             ("go test -v ", None),
             ("go test --test.bench=. .", None),
             ("go test count", Some(Go)),
