@@ -131,12 +131,15 @@ impl Counts {
             None
         };
         let left = by_count.into_iter().chain(self.budget.map(|budget| budget.saturating_sub(elapsed))).min();
-        // Runs that have begun go on after the budget.
-        let left = left.filter(|left| !left.is_zero()).map(|left| {
-            format!(", about {} left", humantime::format_duration(Duration::from_secs(left.as_secs())))
-        });
+        let left = match left {
+            None => String::new(),
+            Some(Duration::ZERO) => ", finishing the runs that have begun".to_owned(),
+            Some(left) => {
+                format!(", about {} left", humantime::format_duration(Duration::from_secs(left.as_secs())))
+            }
+        };
         let of = planned.map(|planned| format!(" of {planned}")).unwrap_or_default();
-        format!("{done}{of} runs done, {failed} not valid{}", left.unwrap_or_default())
+        format!("{done}{of} runs done, {failed} not valid{left}")
     }
 }
 
@@ -167,6 +170,10 @@ mod tests {
         assert_eq!(line(100, None, 0), "0 of 100 runs done, 0 not valid");
         assert_eq!(line(100, None, 10), "10 of 100 runs done, 0 not valid, about 3m left");
         assert_eq!(line(100, Some(60), 10), "10 of 100 runs done, 0 not valid, about 40s left");
+        assert_eq!(
+            line(u64::MAX, Some(5), 0),
+            "0 runs done, 0 not valid, finishing the runs that have begun"
+        );
         assert_eq!(line(u64::MAX, Some(600), 10), "10 runs done, 0 not valid, about 9m 40s left");
     }
 }

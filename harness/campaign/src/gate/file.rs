@@ -43,7 +43,7 @@ pub struct GateFile {
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct RawGateFile {
     /// Time for all campaigns together, e.g. `10m`. A gate needs this or `test-count`, here or as a flag.
-    /// No new seed starts after the budget, but a run that has begun lasts its `time-limit`.
+    /// No new seed starts after the budget, but a run that has begun is finished. A simulated one can take longer than its `time-limit`.
     #[serde(default, with = "humantime_serde")]
     #[schemars(with = "Option<String>")]
     budget: Option<Duration>,

@@ -45,9 +45,11 @@ impl TestConfig {
     }
 
     pub(super) fn check_sweep(&self) -> Result<(), ConfigError> {
-        check(!self.has_finally() || self.has_command() && self.system != NO_SYSTEM, "--finally", || {
-            "a sweep needs a system and a command that tests it. Add --system, and the command after `--`"
-                .to_owned()
+        check(!self.has_finally() || self.has_command(), "--finally", || {
+            "it checks what a test command has done, but there is none. Add the command after `--`".to_owned()
+        })?;
+        check(!self.has_finally() || self.system != NO_SYSTEM, "--finally", || {
+            "it checks the data of a system, but there is none. Add --system".to_owned()
         })?;
         check(self.sweep != Sweep::Points(Vec::new()), "sweep", || {
             "the list is empty. Use true or false".to_owned()
