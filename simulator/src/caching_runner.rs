@@ -42,8 +42,8 @@ impl CachingRunner {
             }
             CachingRunner::GoWithHiddenSettings => {
                 "it gives Go another home directory or changes its saved settings, but Labrys has \
-                 pointed GOENV at a copy of those settings. Unset GOENV, and add -count=1 to each \
-                 `go test`, as in `env -u GOENV go test -count=1 ./...`"
+                 pointed GOENV at a copy of those settings. Unset GOENV for the whole command, as in \
+                 `-- env -u GOENV make test`, and add -count=1 to each `go test`"
             }
             CachingRunner::Gradle => {
                 "it starts Gradle, which skips tests that have passed before. \

@@ -132,8 +132,8 @@ impl Counts {
         };
         let left = by_count.into_iter().chain(self.budget.map(|budget| budget.saturating_sub(elapsed))).min();
         let left = match left {
-            None => String::new(),
-            Some(Duration::ZERO) => ", finishing the runs that have begun".to_owned(),
+            Some(Duration::ZERO) if done < self.planned => ", finishing the runs that have begun".to_owned(),
+            Some(Duration::ZERO) | None => String::new(),
             Some(left) => {
                 format!(", about {} left", humantime::format_duration(Duration::from_secs(left.as_secs())))
             }
@@ -168,6 +168,7 @@ mod tests {
             counts.line(Duration::from_secs(20))
         };
         assert_eq!(line(100, None, 0), "0 of 100 runs done, 0 not valid");
+        assert_eq!(line(100, None, 100), "100 of 100 runs done, 0 not valid");
         assert_eq!(line(100, None, 10), "10 of 100 runs done, 0 not valid, about 3m left");
         assert_eq!(line(100, Some(60), 10), "10 of 100 runs done, 0 not valid, about 40s left");
         assert_eq!(
