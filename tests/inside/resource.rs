@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_host::{NodeCommandName, ProcessIdentity, ProcessState};
 use labrys_nemesis::{Effect, Fault, Nodes, ResourceFault};
+use labrys_testbed::namespaces::namespace_inode;
 
 use super::nemesis::{Fixture, FixtureTest};
 use super::scenario::{Result, eventually, same};
@@ -55,14 +56,19 @@ fn descriptor_limit(fixture: &Fixture) -> Result {
     Ok(())
 }
 
-/// Returns the cgroups created for `process`. Other tests create theirs concurrently.
-fn cgroups_below(directory: &Path, process: ProcessIdentity) -> Vec<String> {
+/// Returns the cgroups created for `process`. Other tests create theirs concurrently, for the same PID in other namespaces.
+fn cgroups_of(process: ProcessIdentity) -> Result<Vec<PathBuf>> {
+    let namespace = namespace_inode(Path::new("/proc/self/ns/pid"))?;
+    let name = format!("labrys-inside-n2-{namespace}-{}-{}", process.pid, process.start_ticks);
+    Ok(directories_named(&name, Path::new("/sys/fs/cgroup")))
+}
+
+fn directories_named(name: &str, below: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+    for entry in std::fs::read_dir(below).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            let is_ours = name == format!("labrys-inside-n2-{}-{}", process.pid, process.start_ticks);
-            if is_ours { found.push(name) } else { found.extend(cgroups_below(&entry.path(), process)) }
+            let path = entry.path();
+            if path.ends_with(name) { found.push(path) } else { found.extend(directories_named(name, &path)) }
         }
     }
     found
@@ -84,10 +90,12 @@ fn limits_after_harness_kill(fixture: &Fixture) -> Result {
     ];
     fixture.kill_harness_after(faults, |_| {
         same("the command ran on n1", fixture.flag.exists(), true)?;
+        // If this test looked for the wrong name, it could never find a leftover cgroup.
+        same("cgroups during the fault", cgroups_of(process)?.len(), usize::from(cgroups()? != before.1))?;
         same("n2's resource limits changed", limits()? != before.0, true)
     })?;
     same("limits and cgroups after the undo", (limits()?, cgroups()?), before)?;
-    same("leftover cgroups", cgroups_below(Path::new("/sys/fs/cgroup"), process), Vec::new())?;
+    same("leftover cgroups", cgroups_of(process)?, Vec::new())?;
     same("n2's state after the undo", host.process_state(process)?, ProcessState::Running)?;
     same("the flag exists after the undo", fixture.flag.exists(), false)?;
     let command_files: BTreeMap<String, u64> = std::fs::read_dir(&fixture.config.testbed.nodes[1].directory)?
@@ -115,6 +123,6 @@ fn memory_limit(fixture: &Fixture) -> Result {
     drop(connections);
     let report = client.undo(0)?;
     same("the fault took effect", report.evidence.took_effect, true)?;
-    same("leftover cgroups", cgroups_below(Path::new("/sys/fs/cgroup"), daemon), Vec::new())?;
+    same("leftover cgroups", cgroups_of(daemon)?, Vec::new())?;
     fixture.wait_for_expected_exits("n2's exit is observed", |exits| !exits.is_empty())
 }

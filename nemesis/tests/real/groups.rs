@@ -26,7 +26,8 @@ const DAEMON: ProcessIdentity = ProcessIdentity { pid: 7, start_ticks: 9 };
 
 /// The node `n1` with a fake daemon.
 struct GroupHost {
-    directory: TempDir,
+    directory: Arc<TempDir>,
+    pid_namespace: u64,
     by: LimitMechanism,
     is_alive: AtomicBool,
 }
@@ -34,7 +35,8 @@ struct GroupHost {
 impl GroupHost {
     /// Creates a cgroup hierarchy of version `by`. With v2, only `controller` is enabled. The daemon is in the cgroup `app`.
     fn new(by: LimitMechanism, controller: &str) -> Arc<GroupHost> {
-        let host = GroupHost { directory: tempfile::tempdir().unwrap(), by, is_alive: AtomicBool::new(true) };
+        let directory = Arc::new(tempfile::tempdir().unwrap());
+        let host = GroupHost { directory, pid_namespace: 1, by, is_alive: AtomicBool::new(true) };
         for (group, process) in [("groups", ""), ("groups/app", "7")] {
             let group = host.directory.path().join(group);
             std::fs::create_dir(&group).unwrap();
@@ -46,10 +48,20 @@ impl GroupHost {
         Arc::new(host)
     }
 
+    /// Returns the same node in another run of the same seed, which shares the cgroups.
+    fn in_another_namespace(&self) -> Arc<GroupHost> {
+        Arc::new(GroupHost {
+            directory: Arc::clone(&self.directory),
+            pid_namespace: self.pid_namespace + 1,
+            by: self.by,
+            is_alive: AtomicBool::new(true),
+        })
+    }
+
     fn engine(self: &Arc<Self>) -> Engine {
         let tag = "groups".parse().unwrap();
-        let journal =
-            Journal::open(&self.directory.path().join("journal.jsonl"), &tag, &serde_json::Value::Null);
+        let journal_file = self.directory.path().join(format!("journal-{}.jsonl", self.pid_namespace));
+        let journal = Journal::open(&journal_file, &tag, &serde_json::Value::Null);
         let mut engine =
             Engine::new(tag, vec![Arc::clone(self) as Arc<dyn Host>], TIMEOUTS, journal.unwrap());
         let daemon = idle_daemon(self.directory.path());
@@ -63,7 +75,7 @@ impl GroupHost {
 
     fn new_cgroup(&self) -> PathBuf {
         let above = if self.by == LimitMechanism::CgroupV2 { "groups" } else { "groups/app" };
-        self.directory.path().join(above).join("labrys-groups-n1-7-9")
+        self.directory.path().join(above).join(format!("labrys-groups-n1-{}-7-9", self.pid_namespace))
     }
 
     /// Simulates the daemon's death, by an OOM kill or otherwise.
@@ -123,6 +135,9 @@ impl Host for GroupHost {
             && let Some(stdout) = self.read(path)
         {
             return Ok(stdout);
+        }
+        if let ("stat", [.., "/proc/self/ns/pid"]) = (program, args) {
+            return Ok(format!("{}\n", self.pid_namespace));
         }
         let mut words: Vec<String> = args.iter().map(|word| (*word).to_owned()).collect();
         if program == "sh" {
@@ -193,6 +208,21 @@ fn the_last_memory_fault_moves_the_process_back_and_removes_its_cgroup() {
         assert_eq!(processes(host.new_cgroup()), "7\n", "{by:?}: another fault still needs the cgroup");
         engine.undo(2).unwrap();
         assert_eq!((host.new_cgroup().exists(), processes(host.app())), (false, "7\n".to_owned()), "{by:?}");
+    }
+}
+
+#[test]
+fn concurrent_runs_of_one_seed_do_not_share_a_cgroup() {
+    for by in BOTH {
+        let first = GroupHost::new(by, "memory");
+        let second = first.in_another_namespace();
+        let (mut first_engine, mut second_engine) = (first.engine(), second.engine());
+        first_engine.apply(1, short_of_memory()).unwrap();
+        second_engine.apply(1, short_of_memory()).unwrap();
+        first_engine.undo(1).unwrap();
+        assert_eq!((first.new_cgroup().exists(), second.new_cgroup().exists()), (false, true), "{by:?}");
+        second_engine.undo(1).unwrap();
+        assert!(!second.new_cgroup().exists(), "{by:?}");
     }
 }
 

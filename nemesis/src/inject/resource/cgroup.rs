@@ -29,9 +29,16 @@ pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<L
         _ => &directory,
     };
     let ProcessIdentity { pid, start_ticks } = process;
-    let place = format!("{parent_cgroup}/labrys-{}-{}-{pid}-{start_ticks}", node.run.run_tag, node.name);
+    let (run_tag, namespace) = (&node.run.run_tag, pid_namespace(node.host)?);
+    let place = format!("{parent_cgroup}/labrys-{run_tag}-{}-{namespace}-{pid}-{start_ticks}", node.name);
     let can_create = node.host.run("sh", &["-c", CAN_CREATE, "sh", parent_cgroup]).is_ok();
     Ok(can_create.then_some(Limit { process, by, place, back_to: Some(directory) }))
+}
+
+/// Returns the inode of the host's PID namespace. All namespaces share the cgroups, and concurrent runs of one seed have the same tag
+/// and the same PIDs. If their nodes also start in the same clock tick, only the namespace tells them apart.
+fn pid_namespace(host: &dyn Host) -> Result<u64, StepError> {
+    Ok(host.run("stat", &["-L", "-c", "%i", "/proc/self/ns/pid"])?.trim().parse()?)
 }
 
 /// Tests whether a cgroup is writable and, with v2, delegates the memory controller.
