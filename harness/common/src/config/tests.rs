@@ -180,6 +180,11 @@ fn every_invalid_value_is_refused_with_its_option() {
         ("commands = { any-command = ['x'] }", "commands: `any-command` is reserved"),
         ("commands = { x = [] }", "commands: `x`: the command is empty"),
         ("testbed = 'ssh'", "add --hosts hosts.toml"),
+        ("finally = 'true'", "--finally: it checks what a test command has done, but there is none"),
+        (
+            "finally = 'true'\ncommand = ['true']\nworkload = 'none'\nsystem = 'none'",
+            "--finally: it checks the data of a system, but there is none",
+        ),
     ];
     assert_rejected("", &cases);
     config("out = '/dev/shm/runs'\ntestbed = 'sim'");
