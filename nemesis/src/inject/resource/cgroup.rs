@@ -1,9 +1,9 @@
 //! Creates, populates and removes the memory cgroups (cgroups(7)) of single processes.
 //!
-//! Each cgroup's name contains the run tag and the process identity, so cgroups that are not ours are never touched. With cgroup v1,
-//! the new cgroup is a child of the process's current cgroup, whose limits still apply. With v2 the new cgroup is a sibling of the
-//! current one, because a cgroup that contains processes cannot delegate controllers to children. The sibling is created only if the
-//! parent already delegates the memory controller.
+//! Each cgroup's name contains the run tag, the PID namespace and the process identity, so cgroups that are not ours are never touched.
+//! With cgroup v1, the new cgroup is a child of the process's current cgroup, whose limits still apply. With v2 the new cgroup is a
+//! sibling of the current one, because a cgroup that contains processes cannot delegate controllers to children. The sibling is created
+//! only if the parent already delegates the memory controller.
 //!
 //! Control files are written through a shell, because they must be written in place rather than replaced.
 
@@ -28,14 +28,16 @@ pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<L
         LimitMechanism::CgroupV2 => parent(&directory),
         _ => &directory,
     };
+    if node.host.run("sh", &["-c", CAN_CREATE, "sh", parent_cgroup]).is_err() {
+        return Ok(None);
+    }
     let ProcessIdentity { pid, start_ticks } = process;
     let (run_tag, namespace) = (&node.run.run_tag, pid_namespace(node.host)?);
     let place = format!("{parent_cgroup}/labrys-{run_tag}-{}-{namespace}-{pid}-{start_ticks}", node.name);
-    let can_create = node.host.run("sh", &["-c", CAN_CREATE, "sh", parent_cgroup]).is_ok();
-    Ok(can_create.then_some(Limit { process, by, place, back_to: Some(directory) }))
+    Ok(Some(Limit { process, by, place, back_to: Some(directory) }))
 }
 
-/// Returns the inode of the host's PID namespace. All namespaces share the cgroups, and concurrent runs of one seed have the same tag
+/// Returns the inode of the host's PID namespace. PID namespaces share the cgroups, and concurrent runs of one seed have the same tag
 /// and the same PIDs. If their nodes also start in the same clock tick, only the namespace tells them apart.
 fn pid_namespace(host: &dyn Host) -> Result<u64, StepError> {
     Ok(host.run("stat", &["-L", "-c", "%i", "/proc/self/ns/pid"])?.trim().parse()?)
