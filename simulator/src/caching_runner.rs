@@ -38,7 +38,8 @@ impl CachingRunner {
             }
             CachingRunner::Go => {
                 "it starts `go test`, which skips tests that have passed before. Labrys cannot prevent that \
-                 in an image, under `env -i`, or if GOFLAGS or GOENV is set. Add -count=1 to each `go test`"
+                 in an image, under `env -i`, if GOFLAGS is set, or if GOENV is set or removed. \
+                 Add -count=1 to each `go test`"
             }
             CachingRunner::GoWithHiddenSettings => {
                 "it gives Go another home directory or changes its saved settings, but Labrys has \
