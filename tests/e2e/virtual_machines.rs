@@ -92,7 +92,7 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
         r#"faults = [{ at-ms = 12000, duration-ms = 1000, kind = "reboot", target = "all" }]"#,
     );
     let test = format!("{TEST} --faults faults.toml --time-limit 20s --unique-values true");
-    postpone_writeback(&machines);
+    postpone_writeback(&machines, 2);
     machines.run(&test).expect_code(0).expect_words(&["1 fault: 1 took effect"]);
 
     // Without its first syncs, the store would not even start again.
@@ -103,7 +103,7 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
     let lazy = description.replace("environment = {", "environment = { LD_PRELOAD = '{system}/lazy.so',");
     assert_ne!(lazy, description);
     machines.write("lazy/system.toml", &lazy);
-    postpone_writeback(&machines);
+    postpone_writeback(&machines, 2);
     let exposed = machines.run(&format!("{test} --system lazy --json")).expect_code(INVALID);
     assert_eq!(
         check_of(&verdict(&exposed.run_directory()), "linearizable")["validity"],
@@ -113,10 +113,10 @@ fn a_hard_reboot_exposes_a_store_that_does_not_sync() {
     machines.expect_clean("two reboots");
 }
 
-/// Keeps unsynced data in the memory of two guests until they reboot. By default, the kernel may write it back every five seconds. If
-/// one guest does that just before the reboot, no write is lost, and the run is rightly valid.
-fn postpone_writeback(machines: &Machines) {
-    for number in 1..=2 {
+/// Makes the kernels of `count` guests look for data to write back once an hour instead of every five seconds, until they reboot. If one
+/// guest writes its data back just before a reboot, no write is lost, and the run is rightly valid.
+fn postpone_writeback(machines: &Machines, count: usize) {
+    for number in 1..=count {
         machines.on(number, "sysctl vm.dirty_writeback_centisecs=360000").expect_code(0);
     }
 }
