@@ -604,8 +604,14 @@ mod tests {
             }
             let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 100 } else { 10 };
             for seed in 0..seeds {
-                let unplanned =
-                    planned(&run(name, TestbedKind::Netns, seed).0).expect("known kinds").left_out;
+                let (config, system) = run(name, TestbedKind::Netns, seed);
+                // This machine may lack FUSE or libfaketime. Nothing else may keep a fault out of the plan.
+                let missing = missing_families(&system, TestbedKind::Netns);
+                for family in &config.unavailable {
+                    assert!(missing.contains(family), "{name}, seed {seed}: {family:?} is available");
+                }
+                let on_any_machine = TestConfig { unavailable: Vec::new(), ..config };
+                let unplanned = planned(&on_any_machine).expect("known kinds").left_out;
                 assert_eq!(unplanned, [], "{name}, seed {seed}");
             }
             (0..seeds / 5).for_each(|seed| drop(run(name, TestbedKind::Sim, seed)));
