@@ -186,6 +186,6 @@ async fn restarts(machines: &Machines, systems: &[System], keys: u64) -> anyhow:
     }
     Ok([
         Times { what: format!("writing {keys} keys"), times_ms: filled },
-        Times { what: format!("catch-up of a restarted follower with {keys} keys"), times_ms: restarted },
+        Times { what: format!("restarting a follower that has {keys} keys"), times_ms: restarted },
     ])
 }
