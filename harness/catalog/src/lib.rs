@@ -605,7 +605,7 @@ mod tests {
             let seeds = if option_env!("TEST_FULL_SIZE").is_some() { 100 } else { 10 };
             for seed in 0..seeds {
                 let (config, system) = run(name, TestbedKind::Netns, seed);
-                // This machine may lack FUSE or libfaketime. Nothing else may keep a fault out of the plan.
+                // Only what this machine lacks, such as FUSE or libfaketime, may keep a fault out of the plan.
                 let missing = missing_families(&system, TestbedKind::Netns);
                 for family in &config.unavailable {
                     assert!(missing.contains(family), "{name}, seed {seed}: {family:?} is available");
