@@ -65,7 +65,8 @@ pub fn sanitized(text: &str) -> String {
 
 /// Like [`sanitized`], but keeps the few escape sequences with which the summary is coloured.
 fn sanitized_with_styles(text: &str) -> String {
-    let (mut styled, mut rest) = (String::new(), text);
+    let mut styled = String::new();
+    let mut rest = text;
     let next_style = |text: &str| STYLES.iter().filter_map(|style| Some((text.find(style)?, *style))).min();
     while let Some((start, style)) = next_style(rest) {
         styled.extend([&sanitized(&rest[..start]), style]);

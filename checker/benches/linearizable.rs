@@ -63,7 +63,8 @@ fn main() {
         Some(other) => panic!("{other}: auto, general, depth or breadth"),
     };
     let mut number = |default: u64| arguments.next().map_or(default, |text| text.parse().expect("a number"));
-    let (memory, time) = ((number(1 << 10) as usize) << 20, Duration::from_millis(number(10_000)));
+    let memory = (number(1 << 10) as usize) << 20;
+    let time = Duration::from_millis(number(10_000));
     println!("{:<28} {:<8} {:>10} {:>15} {:>8}", "history", "verdict", "ms", "configurations", "held MiB");
     for (name, model, recipe) in rows().into_iter().filter(|(name, ..)| name.contains(&filter)) {
         let history = recipe.history(Seed(1)).expect("the history is long enough for a violation");

@@ -185,8 +185,11 @@ fn store(operations: u64) -> Vec<u8> {
     let mut numbers = Numbers(1);
     let mut text = b"[".to_vec();
     for operation in 0..operations {
-        let (client, call) = (operation % 10, 1_000 * operation + numbers.below(500));
-        let (op, key, value) = (numbers.below(3), numbers.below(100), numbers.below(100_000));
+        let client = operation % 10;
+        let call = 1_000 * operation + numbers.below(500);
+        let op = numbers.below(3);
+        let key = numbers.below(100);
+        let value = numbers.below(100_000);
         let (input, output) =
             if op == 0 { (String::new(), value.to_string()) } else { (value.to_string(), String::new()) };
         write!(
@@ -221,7 +224,8 @@ fn register(count: usize) -> History {
 
 fn transactions(count: usize) -> History {
     history(count, |numbers| {
-        let (mut argument, mut result) = (Vec::new(), Vec::new());
+        let mut argument = Vec::new();
+        let mut result = Vec::new();
         for _ in 0..1 + numbers.below(4) {
             let key = Value::Int(numbers.below(50) as i64);
             if numbers.below(2) == 0 {

@@ -62,7 +62,7 @@ pub(crate) fn match_all(raw: &mut RawEvents, options: &ReadOptions) -> Result<Sh
         shapes.add(invocation, Some(event), origin, is_late, options);
         match_result(invocation, event, options).map_err(error)?;
     }
-    let mut pending = Vec::from_iter(open.into_values());
+    let mut pending: Vec<_> = open.into_values().collect();
     pending.sort_unstable();
     for position in pending {
         name_transaction(&mut raw.events[position], keeps_names)
@@ -103,7 +103,8 @@ fn match_argument(
         let invoked = invocation.key.as_ref().map_or_else(|| "none".to_owned(), visible);
         return Err(format!("expected the key of the invocation ({invoked}), found {}", visible(key)));
     }
-    let (f, beside) = (&*invocation.f, completion.take_field(ARGUMENT));
+    let f = &*invocation.f;
+    let beside = completion.take_field(ARGUMENT);
     if invocation.value.is_nil() && !only_returns(f) && !options.literal {
         let value = &completion.value;
         // Old versions of Jepsen put an error such as `:timed-out` in the place of the value.

@@ -96,7 +96,8 @@ impl PartialOrd for Decimal {
 /// Formats the number so that both JSON and EDN can read it.
 impl fmt::Display for Decimal {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (sign, digits) = (if self.is_negative { "-" } else { "" }, &self.digits);
+        let sign = if self.is_negative { "-" } else { "" };
+        let digits = &self.digits;
         match usize::try_from(self.exponent) {
             Ok(whole) if self.is_integer() => write!(out, "{sign}{digits:0<width$}", width = whole.max(1)),
             Ok(0) => write!(out, "{sign}0.{digits}"),

@@ -18,7 +18,8 @@ impl Diagnostic {
 /// Returns untrusted text in a form that is safe to show in a message: its first 40 characters, with control characters escaped.
 pub(crate) fn visible(text: impl std::fmt::Display) -> String {
     const MAX_CHARACTERS: usize = 40;
-    let (text, mut shown) = (text.to_string(), String::new());
+    let text = text.to_string();
+    let mut shown = String::new();
     for c in text.chars().take(MAX_CHARACTERS) {
         if c.is_control() {
             shown.extend(c.escape_debug());

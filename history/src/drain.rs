@@ -85,7 +85,8 @@ impl Drains {
 
     /// Replaces one drain with a dequeue of each value.
     fn replace(&mut self, events: &[Event], invoked: usize, completed: Option<usize>, taken: Vec<Value>) {
-        let (mut invocations, mut completions) = (Vec::new(), Vec::new());
+        let mut invocations = Vec::new();
+        let mut completions = Vec::new();
         for (number, value) in taken.into_iter().enumerate() {
             let process = match number {
                 0 => events[invoked].process.clone(),

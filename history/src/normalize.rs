@@ -113,7 +113,8 @@ pub(crate) fn rename_accessors(events: &mut [Event]) {
     if has_keys && !is_counter || !invocations().any(|event| is_read(&event.f)) {
         return;
     }
-    let (read, write) = (Text::from("read"), Text::from("write"));
+    let read = Text::from("read");
+    let write = Text::from("write");
     for event in clients(events) {
         match &*event.f {
             "get" => event.f = read.clone(),

@@ -101,7 +101,8 @@ pub(crate) fn separate_clients(
     let file_of = |offset: usize| files.partition_point(|start| *start <= offset);
     records.retain(|(_, process, _)| process.is_client());
     let mut stopped_ns: FxHashMap<&Process, u64> = FxHashMap::default();
-    let (mut is_shared, mut continues) = (false, true);
+    let mut is_shared = false;
+    let mut continues = true;
     for file in records.chunk_by(|a, b| file_of(a.0) == file_of(b.0)) {
         for (_, process, times_ns) in file {
             if let Some(stopped_ns) = stopped_ns.get(&**process) {
@@ -206,7 +207,8 @@ impl RawEvents {
     /// Returns whether an operation is recorded wholly after another, but by its times lies wholly before it.
     fn reverses_operations(&self) -> bool {
         // The latest start of a completed operation; and for each open operation, its start and what that latest start was then.
-        let (mut latest_ns, mut open) = (0, FxHashMap::default());
+        let mut latest_ns = 0;
+        let mut open = FxHashMap::default();
         for event in self.events.iter().filter(|event| event.process.is_client() && event.time_ns != MISSING)
         {
             if event.kind == EventKind::Invoke {
@@ -239,7 +241,9 @@ impl RawEvents {
     /// Fills in missing indices, and sorts the events by index if all had distinct ones. Returns whether the indices decide the order. If
     /// each client counts its own events, they do not, and the events are renumbered in file order.
     fn sort_by_index(&mut self) -> bool {
-        let (mut next, mut is_complete, mut is_ascending) = (0, true, true);
+        let mut next = 0;
+        let mut is_complete = true;
+        let mut is_ascending = true;
         for event in &mut self.events {
             if event.index == MISSING {
                 is_complete = false;
@@ -302,7 +306,8 @@ impl RawEvents {
     /// Fills in missing times, and makes the times non-decreasing by either raising or lowering them, whichever changes fewer events. A
     /// changed event keeps its recorded time in the extra field `original-time`.
     fn make_times_monotonic(&mut self) {
-        let (mut previous, mut is_sorted) = (0, true);
+        let mut previous = 0;
+        let mut is_sorted = true;
         for (position, event) in (0..).zip(&mut self.events) {
             if event.time_ns == MISSING {
                 event.time_ns = previous.max(position);

@@ -64,7 +64,8 @@ pub(crate) fn read_items<T: Send>(
     starts: Vec<usize>,
     read: impl Fn(usize, usize) -> Part<T> + Sync,
 ) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
-    let (mut next, mut starts) = (Some(offset), starts.into_iter());
+    let mut next = Some(offset);
+    let mut starts = starts.into_iter();
     let parts = std::iter::from_fn(move || {
         let first = next.take()?;
         let mut ends: Vec<usize> = starts.by_ref().take(PARTS_AT_A_TIME).collect();

@@ -143,8 +143,8 @@ impl<'a> Input<'a> {
             let is_stdin = path == Path::new("-");
             input.is_piped |= !(if is_stdin { Path::new("/dev/stdin") } else { path }).is_file();
             let file = if is_stdin { Path::new("standard input") } else { name };
-            let (mut bytes, limit_bytes) =
-                (Vec::new(), (input.remaining_bytes(options) as u64).saturating_add(1));
+            let mut bytes = Vec::new();
+            let limit_bytes = (input.remaining_bytes(options) as u64).saturating_add(1);
             let loaded = if is_stdin {
                 std::io::stdin().take(limit_bytes).read_to_end(&mut bytes)
             } else {
@@ -399,7 +399,8 @@ impl<'a> Reader<'a> {
         }
         self.source.lacks_clients |= foreign.process.is_none() && foreign.kind != Some(EventKind::Info);
         foreign.process.get_or_insert(Process::Client(self.files.len() as u64 - 1));
-        let (may_be_too_deep, recorded) = (foreign.may_be_too_deep, foreign.recorded);
+        let may_be_too_deep = foreign.may_be_too_deep;
+        let recorded = foreign.recorded;
         let event = foreign.event().map_err(|message| Diagnostic { offset, message })?;
         if may_be_too_deep && event.value.depth() > MAX_DEPTH {
             return Err(Diagnostic::new(offset, too_deep()));
@@ -537,8 +538,8 @@ impl<'a> Reader<'a> {
             first != Some(&Process::Client(0)) || processes.any(|process| Some(process) != first);
         let mut interpreter = Interpreter::new(format, self.options, self.used);
         for position in 0..self.raw.events.len() {
-            let (event, &mut Origin { offset, ref mut recorded }) =
-                (&mut self.raw.events[position], &mut self.raw.origins[position]);
+            let event = &mut self.raw.events[position];
+            let &mut Origin { offset, ref mut recorded } = &mut self.raw.origins[position];
             if event.process.is_client() && !event.extra().is_empty() {
                 let unknown = interpreter.apply_extras(event, recorded, has_processes);
                 self.functions.insert(event.f.clone());
@@ -607,7 +608,8 @@ impl<'a> Reader<'a> {
         let is_read =
             |to: &str| crate::is_field_name(to) || self.options.model_reads(to) || self.options.keep_fields;
         if let Some((from, to)) = self.options.fields.iter().find(|(_, to)| !is_read(to)) {
-            let (from, to) = (visible(from), visible(to));
+            let from = visible(from);
+            let to = visible(to);
             return Err(Diagnostic::new(0, format!("--field {from}={to} needs a --model that reads `{to}`")));
         }
         let used = self.used.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

@@ -83,7 +83,8 @@ impl Shapes {
         is_late: bool,
         options: &ReadOptions,
     ) {
-        let (Event { f, value: argument, .. }, recorded) = (invocation, origin.recorded);
+        let Event { f, value: argument, .. } = invocation;
+        let recorded = origin.recorded;
         let kind = completion.map_or(EventKind::Info, |it| it.kind);
         if kind == EventKind::Fail {
             return;

@@ -151,7 +151,9 @@ impl Scale {
     /// Guesses the unit. Fractions are seconds unless that would overflow. Integers are nanoseconds unless they are
     /// recent Unix times in another unit.
     pub(crate) fn of(times: impl Iterator<Item = Time>) -> Scale {
-        let (mut has_fraction, mut least, mut greatest) = (false, f64::INFINITY, 0.0_f64);
+        let mut has_fraction = false;
+        let mut least = f64::INFINITY;
+        let mut greatest = 0.0_f64;
         for time in times {
             has_fraction |= matches!(time, Time::Fraction(..));
             (least, greatest) = (least.min(time.number()), greatest.max(time.number()));

@@ -101,7 +101,8 @@ impl Validator {
     }
 
     fn accept_operation(&mut self, event: &Event) -> Result<(), Problem> {
-        let (process, f) = (event.process.clone(), event.f.clone());
+        let process = event.process.clone();
+        let f = event.f.clone();
         let is_invocation = event.kind == EventKind::Invoke;
         match self.open.entry(process.clone()) {
             Entry::Vacant(slot) if is_invocation => {

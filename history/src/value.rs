@@ -215,7 +215,8 @@ const TWO_TO_63: f64 = 9_223_372_036_854_775_808.0;
 /// Compares two numbers exactly.
 fn compare_numbers(a: &Value, b: &Value) -> Ordering {
     let float = |number: &Value| if let Value::Float(float) = number { *float } else { 0.0 };
-    let (x, y) = (float(a), float(b));
+    let x = float(a);
+    let y = float(b);
     if matches!((a, b), (Value::Float(_), Value::Float(_))) || !x.is_finite() || !y.is_finite() {
         return x.partial_cmp(&y).unwrap_or_else(|| x.is_nan().cmp(&y.is_nan()));
     }

@@ -265,7 +265,8 @@ mod tests {
     fn a_busy_process_gets_exactly_its_share_in_the_long_run() {
         const POLL_NS: i128 = POLL_INTERVAL.as_nanos().cast_signed();
         let mut allowance = Allowance { left_ns: Allowance::share_ns(5) };
-        let (mut used_ns, periods) = (0, 1_000);
+        let mut used_ns = 0;
+        let periods = 1_000;
         for _ in 0..periods {
             for _ in 0..PERIOD.as_nanos() / POLL_INTERVAL.as_nanos() {
                 if !allowance.is_spent() {

@@ -425,8 +425,9 @@ fn restore(chains: &mut Chains, script: &str) -> Result<(), String> {
     let body = script.strip_prefix("*filter\n").and_then(|rest| rest.strip_suffix("COMMIT\n"));
     for line in body.ok_or("no table")?.lines() {
         let mut words = line.splitn(3, ' ');
-        let (command, chain, rest) =
-            (words.next().unwrap(), words.next().unwrap_or(""), words.next().unwrap_or(""));
+        let command = words.next().unwrap();
+        let chain = words.next().unwrap_or("");
+        let rest = words.next().unwrap_or("");
         if let Some(declared) = command.strip_prefix(':') {
             chains.insert(declared.to_owned(), Vec::new());
             continue;

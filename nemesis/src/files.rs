@@ -40,7 +40,8 @@ pub(crate) fn start_process(
 ) -> Result<PathBuf, HostError> {
     const SCRIPT: &str = "log=\"$1\"; shift; setsid \"$@\" </dev/null >\"$log\" 2>&1 &";
     let log = with_suffix(command_file, ".log");
-    let (log_text, file) = (log.to_string_lossy(), command_file.to_string_lossy());
+    let log_text = log.to_string_lossy();
+    let file = command_file.to_string_lossy();
     let mut arguments = vec!["-c", SCRIPT, "sh", &log_text];
     arguments.extend(program.iter().map(String::as_str));
     arguments.push(&file);

@@ -125,7 +125,8 @@ impl Suspect {
 /// Formats it as a line for the terminal.
 impl std::fmt::Display for Suspect {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (conclusion, what) = (self.conclusion(), shortened(&self.what, 100));
+        let conclusion = self.conclusion();
+        let what = shortened(&self.what, 100);
         write!(out, "  {conclusion:<10}  {}  {what}. {}", time(self.from_ns), self.evidence())
     }
 }
@@ -158,7 +159,9 @@ impl Cause {
     pub fn describe_moment(&self) -> String {
         match (self.moment(), self.curve.first()) {
             (Some([(from_ns, before), (to_ns, after)]), _) => {
-                let (from, to, shown) = (time(from_ns), time(to_ns), time(self.shown_ns));
+                let from = time(from_ns);
+                let to = time(to_ns);
+                let shown = time(self.shown_ns);
                 let degree = if after.failed == after.runs { "inevitable" } else { "likely" };
                 let how = if self.faults.is_empty() { "Timing changed" } else { "Faults stopped" };
                 format!(

@@ -215,10 +215,12 @@ pub(crate) fn script_safe(json: &str) -> String {
 fn columns(facts: &Facts<'_>, held: &Held, functions: &[&str], keys: &BTreeMap<&str, i64>) -> Columns {
     let mut columns = Columns { omitted: omitted_neighbours(facts, held), ..Columns::default() };
     let has_nodes = facts.nodes.of_operation.iter().any(Option::is_some);
-    let (mut last_index, mut last_time) = (0, 0);
+    let mut last_index = 0;
+    let mut last_time = 0;
     for &(position, [label, value, result, error]) in &held.rows {
         let operation = &facts.operations[position];
-        let (index, time) = (operation.invoke_index(), operation.invoke_time_ns());
+        let index = operation.invoke_index();
+        let time = operation.invoke_time_ns();
         columns.index.push(index.wrapping_sub(last_index));
         columns.time.push(time.saturating_sub(last_time));
         (last_index, last_time) = (index, time);

@@ -186,7 +186,8 @@ pub fn markdown_of_transactions(
     found: &Counterexample,
     history: &History,
 ) -> std::io::Result<String> {
-    let (number, all) = (found.history.operations().len(), history.operations().len());
+    let number = found.history.operations().len();
+    let all = history.operations().len();
     let why = evidence_text(std::iter::once(&found.evidence), &found.history);
     Ok(format!(
         "## {}\n\n{number} of {all} transactions, without their reads of other transactions:\n\n{}\n{}\n",
@@ -217,7 +218,8 @@ mod tests {
         let event = |index: u64, process, kind, f: &str, value| {
             Event::new(index, index * 1_000, Process::Client(process), kind, f, value)
         };
-        let (invoke, ok) = (EventKind::Invoke, EventKind::Ok);
+        let invoke = EventKind::Invoke;
+        let ok = EventKind::Ok;
         let history = History::from_validated(vec![
             event(0, 0, invoke, "write", Value::Int(1)),
             event(1, 0, ok, "write", Value::Int(1)),

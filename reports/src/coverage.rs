@@ -17,7 +17,7 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
         let when = if ms == 0 { "at once".to_owned() } else { milliseconds(ms) };
         format!("every function worked again; the first success came {when} after the last fault")
     };
-    let mut lines = Vec::from_iter(coverage.recovery_ms.map(recovery));
+    let mut lines: Vec<_> = coverage.recovery_ms.map(recovery).into_iter().collect();
     if coverage.faults.is_empty() {
         return lines;
     }
@@ -33,13 +33,15 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
         .filter(|(_, number)| *number > 0)
         .map(|(what, number)| format!("{what}: {}", count(*number)))
         .collect();
-    lines.extend((!seen.is_empty()).then(|| seen.join(", ")));
+    if !seen.is_empty() {
+        lines.push(seen.join(", "));
+    }
     lines
 }
 
 /// Returns a line for each distinct error that was excused. The rarest come first, since a wrong result is rarer than a lost connection.
 pub(crate) fn excused_errors(facts: &Facts<'_>) -> Vec<String> {
-    let mut errors = Vec::from_iter(facts.inputs.verdict.coverage.iter().flat_map(|it| &it.excused_errors));
+    let mut errors: Vec<_> = facts.inputs.verdict.coverage.iter().flat_map(|it| &it.excused_errors).collect();
     errors.sort_by_key(|error| error.count);
     errors
         .iter()
@@ -85,7 +87,8 @@ impl Executions {
 
 /// Returns the name, the kind and the outcome of each command and each assertion.
 pub(crate) fn properties(facts: &Facts<'_>) -> Vec<[String; 3]> {
-    let (mut commands, mut assertions) = (BTreeMap::<_, Executions>::new(), BTreeMap::new());
+    let mut commands = BTreeMap::<_, Executions>::new();
+    let mut assertions = BTreeMap::new();
     for (_, seen) in observations(facts.inputs.history) {
         if let Observation::Command { name, problems, .. } = seen {
             commands.entry(name).or_default().add(&problems);

@@ -81,12 +81,14 @@ fn kind(dependency: &TransactionDependency) -> &'static str {
 /// Draws the edge from transaction `number` to the next. Edges run to the right of the boxes, alternating between two distances so that
 /// they do not overlap. The last edge, which leads back to the first transaction, runs on the left.
 fn edge(rows: &[Row<'_>], number: usize) -> Markup {
-    let (source, target) = (&rows[number], &rows[(number + 1) % rows.len()]);
+    let source = &rows[number];
+    let target = &rows[(number + 1) % rows.len()];
     let dependency = source.dependency;
     let ends = [(source, dependency.from_step), (target, dependency.to_step)]
         .map(|(row, step)| (row, step.filter(|step| *step < row.micro_ops.len())));
     // The offsets separate two edges that meet in one micro-operation.
-    let (from, to) = (source.y(ends[0].1) + 3.0, target.y(ends[1].1) - 3.0);
+    let from = source.y(ends[0].1) + 3.0;
+    let to = target.y(ends[1].1) - 3.0;
     let (side, track) = if number + 1 == rows.len() {
         (LEFT_PX, LEFT_PX - 20.0)
     } else {

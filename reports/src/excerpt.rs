@@ -125,7 +125,7 @@ pub(crate) fn faults(facts: &Facts<'_>, limit: usize) -> Excerpt<usize> {
 ///
 /// An operation on a key of a proof is also ranked among those of its key, since the timeline opens on that key alone.
 pub(crate) fn ranked_operations(facts: &Facts<'_>) -> (Vec<usize>, usize) {
-    let mut distances = Focus::of(facts).distances(&Vec::from_iter(&facts.operations));
+    let mut distances = Focus::of(facts).distances(&facts.operations.iter().collect::<Vec<_>>());
     let mut is_proof = vec![false; distances.len()];
     let mut keys: BTreeMap<&Value, (Vec<&Proof>, Vec<usize>)> = BTreeMap::new();
     for proof in proofs(facts) {

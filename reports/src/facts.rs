@@ -146,11 +146,12 @@ impl<'a> Facts<'a> {
     pub fn nodes_of(&self, proof: &Proof, events: &[u64]) -> BTreeSet<String> {
         let served = proof.operations.iter().filter_map(|shown| self.nodes.serving(shown.position));
         let named = events.iter().filter_map(|index| self.inputs.history.event(*index)?.value.get("node"));
-        let nodes = BTreeSet::from_iter(
-            served.map(|node| node.name.clone()).chain(named.map(|node| display_name(unquoted(node)))),
-        );
+        let nodes: BTreeSet<_> = served
+            .map(|node| node.name.clone())
+            .chain(named.map(|node| display_name(unquoted(node))))
+            .collect();
         // A command or an assertion of a client does not say which nodes it has used.
-        let all = BTreeSet::from_iter(self.nodes.list.iter().map(|node| node.name.clone()));
+        let all: BTreeSet<_> = self.nodes.list.iter().map(|node| node.name.clone()).collect();
         if proof.operations.is_empty() && nodes.is_disjoint(&all) { all } else { nodes }
     }
 

@@ -253,7 +253,9 @@ pub(crate) type Clocks = BTreeMap<String, Vec<(u64, i64)>>;
 
 /// Splits the observer's events into observed leaders, clock offsets and other observations, each in time order.
 pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Observation>) {
-    let (mut leaders, mut clocks, mut others) = (Vec::new(), Clocks::new(), Vec::new());
+    let mut leaders = Vec::new();
+    let mut clocks = Clocks::new();
+    let mut others = Vec::new();
     for (event, seen) in observer::observations(history) {
         let time_ns = event.time_ns;
         if let Seen::Leader { node, term } = seen {

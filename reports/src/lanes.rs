@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn the_number_of_clients_is_inferred_from_the_numbering_of_processes() {
-        let history = history(&Vec::from_iter((0..20).map(|p| (p, 10 * p, Some(10 * p + 25)))));
+        let history = history(&(0..20).map(|p| (p, 10 * p, Some(10 * p + 25))).collect::<Vec<_>>());
         assert_eq!(Lanes::new(&history.operations(), None).names, ["client 0", "client 1", "client 2"]);
     }
 

@@ -80,7 +80,8 @@ fn downsampled(
     let decades = (range.end / range.start).log10();
     let mut cell_px = 1.5;
     loop {
-        let (columns, rows) = (f64::from(WIDTH_PX) / cell_px, f64::from(SCATTER_HEIGHT_PX) / cell_px);
+        let columns = f64::from(WIDTH_PX) / cell_px;
+        let rows = f64::from(SCATTER_HEIGHT_PX) / cell_px;
         let mut cells: BTreeMap<(u32, u32), Point> = BTreeMap::new();
         for point in points.iter().filter(|point| point.outcome == outcome) {
             let x = (point.seconds / duration * columns) as u32;

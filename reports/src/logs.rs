@@ -76,7 +76,8 @@ impl<'a> Logs<'a> {
             logs.omitted_events += events.len().saturating_sub(EVENTS_LIMIT);
             logs.lines.extend(anchors.closest(events, EVENTS_LIMIT).into_iter().map(line));
         }
-        let (origin_ns, files) = (origin_ns(facts.inputs.history), &facts.inputs.run.logs);
+        let origin_ns = origin_ns(facts.inputs.history);
+        let files = &facts.inputs.run.logs;
         for log in files {
             let timed = timed(&log.text, origin_ns, facts.end_ns);
             let line_bytes = (log.text.len() / timed.len().max(1)).clamp(1, LINE_LIMIT);

@@ -279,7 +279,7 @@ fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
         served.iter().map(|value| unquoted(value)).chain(in_faults).chain(leader_names).map(display_name);
     let others: BTreeSet<(usize, String)> = others.map(|name| (name.len(), name)).collect();
     // The options of a recorded run do not say what its roles are called.
-    let of_groups = Vec::from_iter(groups(sources.history).into_keys());
+    let of_groups: Vec<_> = groups(sources.history).into_keys().collect();
     let are_known = of_groups.iter().all(|name| sources.names.contains(name));
     let all = (if are_known { sources.names } else { &of_groups })
         .iter()

@@ -19,7 +19,9 @@ const NODES_LIMIT: usize = 10;
 /// fault cuts no link.
 pub(crate) fn svg(fault: &Fault, nodes: &Nodes) -> Option<Markup> {
     let mut names: Vec<&str> = nodes.list.iter().map(|node| node.name.as_str()).collect();
-    names.extend(fault.cut.iter().any(|(from, to)| from == CLIENTS || to == CLIENTS).then_some(CLIENTS));
+    if fault.cut.iter().any(|(from, to)| from == CLIENTS || to == CLIENTS) {
+        names.push(CLIENTS);
+    }
     if fault.cut.is_empty() || names.len() > NODES_LIMIT {
         return None;
     }

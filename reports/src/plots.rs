@@ -143,7 +143,8 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
     let range = chart.y_range();
     let shaded = if facts.faults.len() > SHADES_LIMIT { &[] } else { &facts.faults[..] };
     chart.draw_series(shaded.iter().map(|fault| {
-        let (from, to) = (seconds(fault.apply_ns), seconds(fault.end_ns(facts.end_ns)));
+        let from = seconds(fault.apply_ns);
+        let to = seconds(fault.end_ns(facts.end_ns));
         Rectangle::new([(from, range.start), (to, range.end)], shade(facts, fault).mix(0.13).filled())
     }))?;
     mesh(&mut chart, panel.label)?;
@@ -174,7 +175,8 @@ pub(crate) fn mesh<Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
 
 /// Draws the legend of fault kinds below the axes.
 fn fault_legend(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
-    let (mut x, y) = (MARGIN_PX + LABELS_PX, area.dim_in_pixel().1 as i32 - 14);
+    let mut x = MARGIN_PX + LABELS_PX;
+    let y = area.dim_in_pixel().1 as i32 - 14;
     if facts.faults.len() > SHADES_LIMIT {
         let note = format!("The {} faults are too many to shade.", count(facts.faults.len() as u64));
         return area.draw(&Text::new(note, (x, y - 6), text(12)));

@@ -134,7 +134,8 @@ pub(crate) fn abridge(
     if minimal.operations.len() <= OPERATIONS_LIMIT {
         return (minimal.clone(), None);
     }
-    let (culprit, named) = (found.operation, BTreeSet::from_iter(found.named.iter().copied()));
+    let culprit = found.operation;
+    let named: BTreeSet<_> = found.named.iter().copied().collect();
     let mut ranked: Vec<&MinimalOperation> = minimal.operations.iter().collect();
     ranked.sort_by_key(|operation| {
         let index = operation.operation;
@@ -165,7 +166,9 @@ pub(crate) fn abridge(
         .take(6)
         .map(|((at, f), number)| format!("{} × {f} {}", count(*number), when[*at]))
         .collect();
-    parts.extend((groups.len() > 6).then(|| "others".to_owned()));
+    if groups.len() > 6 {
+        parts.push("others".to_owned());
+    }
     kept.sort_by_key(|operation| (operation.invoked_at, operation.operation));
     let operations = kept.iter().map(|operation| (*operation).clone()).collect();
     let omitted = format!("Not shown: {}.", parts.join(", "));

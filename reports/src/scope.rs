@@ -22,9 +22,9 @@ pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
             Validity::Invalid => "invalid with",
         };
         entries.push((label, text::line(&reading.command)));
-        entries.extend(
-            (!reading.reason.is_empty()).then(|| ("  because", shortened(&reading.reason, SENTENCE_LIMIT))),
-        );
+        if !reading.reason.is_empty() {
+            entries.push(("  because", shortened(&reading.reason, SENTENCE_LIMIT)));
+        }
     }
     // If the check `coverage` decided the verdict, its reason already states the first gap.
     let gaps = verdict.coverage.iter().flat_map(|coverage| {

@@ -181,7 +181,7 @@ fn checks(out: &mut String, facts: &Facts<'_>, colour: Colour) {
     let (plain, checks): (Vec<&CheckVerdict>, Vec<&CheckVerdict>) =
         listed.into_iter().partition(|check| check.validity == Validity::Valid && check.reason.is_empty());
     if !plain.is_empty() {
-        let names = Vec::from_iter(plain.iter().map(|check| display_name(&check.checker))).join(", ");
+        let names = plain.iter().map(|check| display_name(&check.checker)).collect::<Vec<_>>().join(", ");
         let _ = writeln!(out, "  {}   {names}", colour.validity(Validity::Valid, word(Validity::Valid)));
     }
     let width = checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
@@ -367,7 +367,7 @@ fn allowed_anomalies(out: &mut String, facts: &Facts<'_>) {
     let allowed: BTreeSet<&str> =
         evidence.filter(|evidence| evidence.is_allowed()).map(|evidence| evidence.anomaly().name()).collect();
     if !allowed.is_empty() {
-        let names = one_line(&Vec::from_iter(allowed).join(", "));
+        let names = one_line(&allowed.into_iter().collect::<Vec<_>>().join(", "));
         let _ =
             writeln!(out, "\n  Anomalies that this isolation level allows: {names}. The report shows them.");
     }

@@ -87,7 +87,7 @@ pub(crate) fn faults_before(
             && fault.end_ns(u64::MAX) >= since_ns
     };
     let describe = |text: &str| shortened(text, DESCRIPTION_LIMIT);
-    let active = list_faults(&Vec::from_iter(faults.iter().filter(was_active)))?;
+    let active = list_faults(&faults.iter().filter(was_active).collect::<Vec<_>>())?;
     let call =
         |operation: &Operation| format!("#{} ({})", operation.invoke_index(), describe(&sentence(operation)));
     Some(format!(

@@ -151,7 +151,8 @@ fn the_address_restores_the_view() {
         json!(opening_view)
     ));
     let view = "[$('.range').innerText.split('(')[1], $('.panel').innerText, $('#group').value, $('.search input').value]";
-    let (before, fragment) = (page.browser.evaluate(view), page.browser.evaluate("location.hash"));
+    let before = page.browser.evaluate(view);
+    let fragment = page.browser.evaluate("location.hash");
     assert_eq!((&before[2], &before[3]), (&json!("node"), &json!("n1")));
     page.reload(fragment.as_str().unwrap());
     page.browser.wait_for(&format!("JSON.stringify({view}) == JSON.stringify({before})"));
@@ -259,11 +260,14 @@ fn the_index_sorts_filters_and_groups_runs() {
             seed: Some(seed),
             workload: if seed.is_multiple_of(2) { "bank" } else { HOSTILE }.to_owned(),
             validity: Some(if is_invalid { Validity::Invalid } else { Validity::Valid }),
-            violations: Vec::from_iter(is_invalid.then(|| labrys_reports::ViolationSummary {
-                message: HOSTILE.to_owned(),
-                known: Some(HOSTILE.to_owned()),
-                ..Default::default()
-            })),
+            violations: is_invalid
+                .then(|| labrys_reports::ViolationSummary {
+                    message: HOSTILE.to_owned(),
+                    known: Some(HOSTILE.to_owned()),
+                    ..Default::default()
+                })
+                .into_iter()
+                .collect(),
             reason: HOSTILE.to_owned(),
             path: format!("javascript:{HOSTILE}"),
             has_report: true,

@@ -222,7 +222,7 @@ impl CachingProcess {
         // It is empty in the middle of an `exec`, when the environment is not there yet either.
         let line = read_line().filter(|line| !line.is_empty())?;
         let text = String::from_utf8_lossy(&line);
-        let words = Vec::from_iter(text.split('\0'));
+        let words: Vec<_> = text.split('\0').collect();
         // It may have been started through a link with another name.
         let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         let name = program.file_name().unwrap_or_default().to_string_lossy();

@@ -88,7 +88,7 @@ impl Intent {
     /// Guesses the intent from a message's kind.
     #[must_use]
     pub fn of(kind: &str) -> Intent {
-        let words = Vec::from_iter(kind.split(' '));
+        let words: Vec<_> = kind.split(' ').collect();
         let is_in = |list: &str, word: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(word));
         let begins_with =
             |start: &str| format!("{kind} ").to_lowercase().starts_with(&format!("{start} ").to_lowercase());
@@ -124,7 +124,7 @@ pub(crate) fn kind_of(bytes: &[u8]) -> String {
         // The last token may be truncated.
         tokens.next_back();
     }
-    let words = Vec::from_iter(tokens.filter(is_word).take(WORDS).map(String::from_utf8_lossy));
+    let words: Vec<_> = tokens.filter(is_word).take(WORDS).map(String::from_utf8_lossy).collect();
     if !words.is_empty() {
         words.join(" ")
     } else if bytes.len() <= SHORT_BYTES {

@@ -64,7 +64,8 @@ impl Record {
 impl fmt::Display for Record {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = Duration::from_nanos(self.time_ns).as_secs_f64();
-        let (thread, machine) = (self.thread, self.machine);
+        let thread = self.thread;
+        let machine = self.machine;
         write!(formatter, "{} by thread {thread} on {machine} at {seconds:.6} s", name_of(self.number))?;
         write!(formatter, " (arguments with the hash {:016x}", self.data)?;
         match self.result {
@@ -102,7 +103,8 @@ impl fmt::Display for Difference {
 /// # Errors
 /// Fails if a file cannot be read.
 pub fn first_difference(first: &Path, second: &Path) -> io::Result<Option<Difference>> {
-    let (mut first, mut second) = (BufReader::new(File::open(first)?), BufReader::new(File::open(second)?));
+    let mut first = BufReader::new(File::open(first)?);
+    let mut second = BufReader::new(File::open(second)?);
     let mut index = 0;
     loop {
         match [Record::read(&mut first)?, Record::read(&mut second)?] {

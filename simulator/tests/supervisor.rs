@@ -150,7 +150,7 @@ fn what_cannot_be_run_ends_the_run_with_its_name() {
 fn what_is_not_simulated_fails_and_is_named() {
     let run = Run::new(1, &["effects.py", "call_something_unknown"]);
     assert_eq!(run.output(), "");
-    let missing = Vec::from_iter(run.result.unwrap().missing).join(", ");
+    let missing = run.result.unwrap().missing.into_iter().collect::<Vec<_>>().join(", ");
     assert!(missing.contains("msgget") && missing.contains("1234"), "{missing}");
     assert!(missing.contains("resident sizes") && !missing.contains("load"), "{missing}");
 }
@@ -216,7 +216,7 @@ fn passed(results: &str) -> BTreeSet<&str> {
 #[ignore = "slow: runs 2,000 of CPython's tests twice"]
 fn the_tests_of_cpython_differ_only_as_listed() {
     let listed = include_str!("cpython-differences.txt").lines().filter(|line| line.starts_with("test."));
-    let listed = Vec::from_iter(listed);
+    let listed: Vec<_> = listed.into_iter().collect();
     for module in CPYTHON_MODULES.split_whitespace() {
         // Some of the listed tests would end the run.
         let arguments = [&["cpython.py", module][..], &listed].concat();
@@ -231,7 +231,8 @@ fn the_tests_of_cpython_differ_only_as_listed() {
             .unwrap();
         let real = std::fs::read_to_string(outside.path().join("results")).unwrap();
         let simulated = Run::new(1, &arguments).read("results");
-        let (real, simulated) = (passed(&real), passed(&simulated));
+        let real = passed(&real);
+        let simulated = passed(&simulated);
         assert!(
             !real.is_empty() && real.is_subset(&simulated),
             "{module}: {:?}",

@@ -57,7 +57,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
     for warning in &report.warnings {
         warning!("{warning}");
     }
-    let (source, name) = (arguments.source.display(), arguments.target.display());
+    let source = arguments.source.display();
+    let name = arguments.target.display();
     let notes = match target.write(&report.history, format) {
         Ok(notes) => notes,
         // The pipe was closed, e.g. by `| head`.
@@ -67,7 +68,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
         }
         Err(error) => return Err(Failure::usage(anyhow!(error).context(format!("writing {name}")))),
     };
-    let (events, operations) = (report.history.events().len(), report.history.operations().len());
+    let events = report.history.events().len();
+    let operations = report.history.operations().len();
     eprintln!("{source} ({}) → {name} ({format}): {operations} operations, {events} events", report.format);
     let untimed = report.history.source().untimed;
     if untimed > 0 {

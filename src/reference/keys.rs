@@ -51,7 +51,7 @@ fn with_toml_names(text: &str) -> String {
         parts.map(
             |(at, part)| if at % 2 == 1 && is_field(part) { part.replace('_', "-") } else { part.to_owned() },
         );
-    Vec::from_iter(parts).join("`")
+    parts.into_iter().collect::<Vec<_>>().join("`")
 }
 
 fn list<'a>(schema: &'a Value, key: &str) -> &'a [Value] {
@@ -155,7 +155,7 @@ impl<'a> Writer<'a> {
 
     /// Returns the definition that `schema` refers to, or else `schema`.
     fn resolve(&self, schema: &'a Value) -> &'a Value {
-        match (name_of(schema), &Vec::from_iter(alternatives(schema))[..]) {
+        match (name_of(schema), &alternatives(schema).collect::<Vec<_>>()[..]) {
             (Some(name), _) => &self.root["definitions"][name],
             (None, [only]) => self.resolve(only),
             (None, _) => schema,

@@ -114,8 +114,8 @@ fn commands() -> String {
         let listed = command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help");
         listed.for_each(|subcommand| describe(subcommand, text));
     }
-    let (mut command, mut text) =
-        (crate::command(), "Each section is what `labrys help COMMAND` prints.\n\n".to_owned());
+    let mut command = crate::command();
+    let mut text = "Each section is what `labrys help COMMAND` prints.\n\n".to_owned();
     command.build();
     describe(&command, &mut text);
     page("Commands", &text)
@@ -153,7 +153,9 @@ fn levels() -> String {
         let forbids =
             forbids.map(Anomaly::from).map(|it| format!("[{it}](anomalies.md#{})", it.name().to_lowercase()));
         writeln!(text, "### {level}\n").unwrap();
-        for (verb, list) in [("Includes", Vec::from_iter(includes)), ("Forbids", forbids.collect())] {
+        for (verb, list) in
+            [("Includes", includes.into_iter().collect::<Vec<_>>()), ("Forbids", forbids.collect())]
+        {
             if !list.is_empty() {
                 writeln!(text, "{verb} {}.\n", list.join(", ")).unwrap();
             }

@@ -12,7 +12,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = fs::read_dir(DIRECTORY)?.map(|entry| entry.map(|entry| entry.path()));
     let mut files = files.collect::<io::Result<Vec<PathBuf>>>()?;
     files.sort();
-    let (mut variants, mut all, mut texts) = (String::new(), String::new(), String::new());
+    let mut variants = String::new();
+    let mut all = String::new();
+    let mut texts = String::new();
     for file in &files {
         let text = fs::read_to_string(file)?;
         let what = text.lines().next().and_then(|line| line.strip_prefix("# "));

@@ -136,8 +136,8 @@ impl<'h> Access<'h> {
 fn has_shared_lease(history: &History) -> bool {
     let calls = history.operations.iter().map(|operation| &operation.call);
     let uses = calls.filter(|call| !matches!(call.f, "grant" | "read"));
-    let uses =
-        Vec::from_iter(uses.map(|call| (call.argument.items().first().unwrap_or(&call.argument), &call.key)));
+    let uses: Vec<_> =
+        uses.map(|call| (call.argument.items().first().unwrap_or(&call.argument), &call.key)).collect();
     uses.iter().any(|(lease, key)| uses.iter().any(|(same, other)| lease == same && key != other))
 }
 
@@ -248,7 +248,8 @@ impl<'s> Case<'s> {
         let texts = files.iter().filter(|(path, _)| is_named(path));
         let texts = texts
             .filter_map(|(path, content)| Some(format!("--- {path}\n{}", str::from_utf8(content).ok()?)));
-        let (origin, texts) = (&self.origin, texts.collect::<String>());
+        let origin = &self.origin;
+        let texts = texts.collect::<String>();
         let directory = user.directory.keep();
         self.results
             .failures
@@ -296,10 +297,8 @@ impl<'s> Case<'s> {
         for style in self.styles() {
             self.cover("style", style);
             let spec = self.spec(style);
-            let (path, text) = (
-                format!("{style:?}.{}", style.extension()),
-                style.text(&style.records(&self.history.operations)),
-            );
+            let path = format!("{style:?}.{}", style.extension());
+            let text = style.text(&style.records(&self.history.operations));
             let code = self.expected_code(style);
             if exit_code(&text, &spec) != code {
                 let arguments = shlex::split(&format!("{path} {}", spec.arguments().join(" "))).unwrap();

@@ -128,7 +128,8 @@ impl Shape {
 
     /// Returns the value with this number, which must be below 100. Values are ordered as their numbers are.
     pub fn value(self, number: usize) -> Data {
-        let (integer, text) = (Data::count(number), Data::Text(format!("v{number:02}")));
+        let integer = Data::count(number);
+        let text = Data::Text(format!("v{number:02}"));
         match self {
             Shape::Integer => integer,
             Shape::Text => text,

@@ -178,7 +178,8 @@ impl Layout {
 
     /// Returns the files, and the paths that the user names.
     pub fn files(self, style: Style, records: &[Record]) -> (Files, Vec<String>) {
-        let (text, extension) = (style.text(records), style.extension());
+        let text = style.text(records);
+        let extension = style.extension();
         let part = |name: String, records: &[Record]| {
             (format!("{name}.{extension}"), style.text(records).into_bytes())
         };

@@ -248,7 +248,8 @@ impl Timeline {
     /// Adds an operation of an idle process. It may overlap its neighbours.
     pub fn push(&mut self, process: usize, call: Call, outcome: Outcome, draw: &mut Draw) {
         let mut reach = || 100 * if draw.chance(0.3) { 1 + draw.below(15) } else { 1 };
-        let (start, end) = (self.now() - reach(), self.now() + reach());
+        let start = self.now() - reach();
+        let end = self.now() + reach();
         let idle_since = self.last_of(process).and_then(|last| last.end).unwrap_or(0);
         self.add(process, start.max(idle_since.next_multiple_of(100)), end, call, outcome);
         let last = self.operations.last_mut().unwrap();
@@ -267,7 +268,8 @@ impl Timeline {
     fn add(&mut self, process: usize, start: usize, end: usize, call: Call, outcome: Outcome) {
         let number = self.operations.len();
         assert!(number < 40, "the times would collide");
-        let (start, end) = (start + number, Some(end + 50 + number));
+        let start = start + number;
+        let end = Some(end + 50 + number);
         self.operations.push(Operation { process, start, end, call, outcome });
     }
 }

@@ -73,7 +73,9 @@ pub struct System<O> {
 
 impl<O: Object> System<O> {
     pub fn new(empty: O, draw: &mut Draw) -> System<O> {
-        let (mut replicas, mut by_key, mut initial) = (Vec::new(), Vec::new(), Data::Nil);
+        let mut replicas = Vec::new();
+        let mut by_key = Vec::new();
+        let mut initial = Data::Nil;
         for key in if O::HOLDS_KEYS { vec![None] } else { draw.objects() } {
             let (state, contents) =
                 if draw.start.is_empty() { (empty.clone(), Data::Nil) } else { empty.preloaded(draw) };

@@ -94,7 +94,8 @@ fn check(subject: &Subject, seed: usize, results: &mut Results) {
     let name = subject.name();
     let origin = format!("LABRYS_COMBINATION={name}/{seed}");
     let start = subject.starts[(seed / 2 + name.len()) % subject.starts.len()];
-    let (wanted, random) = ((start, seed.is_multiple_of(2)), Seed(seed as u64).fork(&name));
+    let wanted = (start, seed.is_multiple_of(2));
+    let random = Seed(seed as u64).fork(&name);
     let Some(mut case) = Case::generate(subject, wanted, random, origin, results) else { return };
     case.check_in_every_style();
     if seed.is_multiple_of(SPACING) {
@@ -176,8 +177,8 @@ fn every_combination_gets_the_verdict_of_the_oracle() {
     }
     assert!(!histories.is_empty(), "there is no subject {only:?}");
     let results = check_all(&histories);
-    let (failures, gaps) =
-        (&results.failures, if only.is_none() { gaps(&subjects, &results) } else { Vec::new() });
+    let failures = &results.failures;
+    let gaps = if only.is_none() { gaps(&subjects, &results) } else { Vec::new() };
     assert!(
         failures.is_empty() && gaps.is_empty(),
         "\n{}\n{} failures in {} histories. Not tested: {gaps:?}",

@@ -67,7 +67,9 @@ pub fn generate(guarantee: Guarantee, draw: &mut Draw) -> Option<History> {
     if anomaly.script().contains('y') && draw.keys != Keys::Many {
         return None;
     }
-    let (keys, values, is_empty) = (draw.objects(), draw.value_shape, draw.start.is_empty());
+    let keys = draw.objects();
+    let values = draw.value_shape;
+    let is_empty = draw.start.is_empty();
     let old = |key: usize| if is_empty { Data::Nil } else { values.value(90 + key) };
     let mut timeline = Timeline::default();
     for (position, word) in anomaly.script().split(' ').enumerate() {

@@ -141,7 +141,8 @@ impl Database {
     }
 
     fn is_ordered(&self, first: usize, second: usize, order: Order) -> bool {
-        let (first, second) = (&self.operations[first], &self.operations[second]);
+        let first = &self.operations[first];
+        let second = &self.operations[second];
         match order {
             Order::Any => false,
             Order::Sessions => first.process == second.process && first.precedes(second),
@@ -257,7 +258,8 @@ impl Database {
     fn run(cells: Cells, mut transactions: Vec<Vec<KeyStep>>, keys: usize, draw: &mut Draw) -> Database {
         let mut timeline = Timeline::default();
         for _ in &transactions {
-            let (process, outcome) = (timeline.idle_process(draw), draw.mishap().unwrap_or(Outcome::DONE));
+            let process = timeline.idle_process(draw);
+            let outcome = draw.mishap().unwrap_or(Outcome::DONE);
             timeline.push(process, Call::new("txn", Data::Nil), outcome, draw);
         }
         let serial = Database { cells, transactions: transactions.clone(), operations: timeline.operations };

@@ -202,8 +202,8 @@ impl User {
             let options = match answer.finished.code {
                 Some(UNKNOWN) => self.choose_reading(&answer, &excuses.readings, code)?,
                 Some(USAGE) if excuses.refusals.iter().any(|it| answer.offers(it)) => {
-                    let chosen =
-                        Vec::from_iter(excuses.refusals.iter().filter(|it| answer.offers(it)).cloned());
+                    let chosen: Vec<_> =
+                        excuses.refusals.iter().filter(|it| answer.offers(it)).cloned().collect();
                     self.followed.extend(chosen.iter().map(|option| format!("refusal {}", name_of(option))));
                     chosen
                 }
@@ -250,7 +250,8 @@ impl User {
 
     /// Tries every proposal of a refusal. Returns the options of the one that is true of the history.
     fn take_proposal(&mut self, answer: &Answer, excuses: &[Words]) -> Result<Vec<Words>, Complaint> {
-        let (proposals, given) = (answer.proposals(), options_of(&answer.arguments));
+        let proposals = answer.proposals();
+        let given = options_of(&answer.arguments);
         let mut taken = None;
         for Proposal { arguments, is_complete } in proposals {
             let added: Vec<Words> =

@@ -44,7 +44,8 @@ fn run<O: Object>(
     system.run(draw);
     let broken = draw.below(system.replicas.len());
     for (number, replica) in system.replicas.iter().enumerate() {
-        let (is_valid, operations) = (draw.is_valid || number != broken, system.timeline.operations.clone());
+        let is_valid = draw.is_valid || number != broken;
+        let operations = system.timeline.operations.clone();
         for (call, outcome) in ending(Ending { states: &replica.states, is_valid, operations, draw }) {
             system.timeline.push_last(LAST, call.on(replica.key.clone()), outcome);
         }
@@ -67,7 +68,8 @@ fn update(f: &'static str, argument: &Data) -> (Call, Outcome) {
 /// A read may be stale, but must not show half of a transfer.
 pub fn bank(draw: &mut Draw) -> Option<History> {
     run(Accounts::named(draw.value_shape), draw, |Ending { states, is_valid, draw, .. }| {
-        let (current, mut seen) = (states.last().unwrap(), draw.pick(states));
+        let current = states.last().unwrap();
+        let mut seen = draw.pick(states);
         if !is_valid {
             seen.balances[draw.below(2)] += draw.pick(&[-2, 1]);
         }
@@ -78,7 +80,8 @@ pub fn bank(draw: &mut Draw) -> Option<History> {
 /// An element may appear late, but must not be lost or duplicated.
 pub fn set_full(draw: &mut Draw) -> Option<History> {
     run(Set::with(&["add", "add", "read"], false), draw, |Ending { states, is_valid, draw, .. }| {
-        let (members, last) = (&states.last().unwrap().members, draw.value());
+        let members = &states.last().unwrap().members;
+        let last = draw.value();
         let copies = if is_valid { 1 } else { draw.pick(&[0, 0, 2]) };
         let all = Data::list(members.iter().cloned().chain(vec![last.clone(); copies]));
         let last_read = if draw.chance(0.3) { final_read(all) } else { read(all) };
@@ -155,7 +158,8 @@ pub fn total_queue(draw: &mut Draw) -> Option<History> {
 
 /// Generates increasing identifiers, and then one that is `last` if the history must be valid, and otherwise `wrong`.
 fn identifiers(draw: &mut Draw, last: usize, wrong: usize) -> Option<History> {
-    let (mut timeline, keys) = (Timeline::default(), draw.objects());
+    let mut timeline = Timeline::default();
+    let keys = draw.objects();
     let generate = |key: &Option<Data>| Call::new("generate", Data::Nil).on(key.clone());
     for number in 2..5 {
         for key in &keys {
@@ -183,10 +187,13 @@ pub fn monotonic_ids(draw: &mut Draw) -> Option<History> {
 /// A reply may wrap its request in a message, but must not have another one.
 pub fn echo(draw: &mut Draw) -> Option<History> {
     draw.repeats_values = false;
-    let (mut timeline, keys, broken) = (Timeline::default(), draw.objects(), draw.below(4));
+    let mut timeline = Timeline::default();
+    let keys = draw.objects();
+    let broken = draw.below(4);
     let is_wrapped = draw.chance(0.5);
     for number in 0..4 {
-        let (request, is_wrong) = (draw.value(), !draw.is_valid && number == broken);
+        let request = draw.value();
+        let is_wrong = !draw.is_valid && number == broken;
         let echoed = if is_wrong { draw.value() } else { request.clone() };
         let reply = if is_wrapped {
             Data::record([("type", Data::text("echo_ok")), ("echo", echoed)])
@@ -202,7 +209,8 @@ pub fn echo(draw: &mut Draw) -> Option<History> {
 
 /// Of the two inserts for a key, at most one may succeed.
 pub fn write_skew(draw: &mut Draw) -> Option<History> {
-    let (mut timeline, keys) = (Timeline::default(), draw.objects());
+    let mut timeline = Timeline::default();
+    let keys = draw.objects();
     let broken = draw.pick(&keys);
     for key in keys {
         let mut outcomes = [Outcome::DONE, draw.mishap().unwrap_or(Outcome::Failed)];
@@ -222,16 +230,19 @@ pub fn write_skew(draw: &mut Draw) -> Option<History> {
 /// Offsets may have gaps, but a consumer must get every record once and in order.
 pub fn kafka(draw: &mut Draw) -> Option<History> {
     draw.repeats_values = false;
-    let (mut timeline, keys) = (Timeline::default(), draw.named_keys(2));
+    let mut timeline = Timeline::default();
+    let keys = draw.named_keys(2);
     let old = |_| {
-        Vec::from_iter(
-            (!draw.start.is_empty()).then(|| Data::list([Data::Int(0), draw.value_shape.value(90)])),
-        )
+        (!draw.start.is_empty())
+            .then(|| Data::list([Data::Int(0), draw.value_shape.value(90)]))
+            .into_iter()
+            .collect::<Vec<_>>()
     };
     let mut logs: Vec<Vec<Data>> = keys.iter().map(old).collect();
     let steps = |step: &[Data]| Data::list([Data::List(step.to_vec())]);
     for number in 0..6 {
-        let (log, value) = (number % keys.len(), draw.value());
+        let log = number % keys.len();
+        let value = draw.value();
         let record = Data::list([Data::count(2 * number + 1), value.clone()]);
         let send = |sent: Data| steps(&[Data::Name("send"), keys[log].clone(), sent]);
         let mishap = if number < 4 { draw.mishap() } else { None };

@@ -282,7 +282,9 @@ fn interval(operation: &Operation) -> Record {
     if call.f == "txn" {
         fields.push(("value", completed_value(operation).clone()));
     } else {
-        fields.extend((!call.argument.is_nil()).then(|| ("value", call.argument.clone())));
+        if !call.argument.is_nil() {
+            fields.push(("value", call.argument.clone()));
+        }
         fields.extend(outcome.result().map(|result| ("result", result.clone())));
     }
     fields.extend([("start", time(*start)), ("end", end.map(time).unwrap_or_default())]);

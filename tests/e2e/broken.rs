@@ -64,7 +64,8 @@ fn a_system_that_garbles_some_replies_does_not_pass() {
 #[test]
 fn a_listed_fault_that_never_fires_fails_the_run_unless_that_is_accepted() {
     let never = "{ at-ms = 0, duration-ms = 100, after = '1000000 operations completed', kind = 'pause', target = 'all' }";
-    let (faults, words) = (format!("{KILL}, {never}"), ["(pause) was never injected"]);
+    let faults = format!("{KILL}, {never}");
+    let words = ["(pause) was never injected"];
     test("", "", &faults, "").expect_code(UNKNOWN).expect_words(&words);
     test("", "", &faults, "--require-effect none").expect_code(0).expect_words(&words);
 }

@@ -88,9 +88,8 @@ fn a_known_crash_hides_no_loss_and_each_is_reported_and_repeated_once() {
     }
     let line = "sim --system . --jobs 1 --test-count 2 --keep-going --time-limit 1s --rate 50 --nemesis final-kill:all";
     let stdout = run(store.path(), line).expect_code(INVALID).stdout;
-    let ending = Vec::from_iter(
-        stdout.lines().skip_while(|line| !line.starts_with("2 runs in")).skip(1).map(str::trim),
-    );
+    let ending: Vec<_> =
+        stdout.lines().skip_while(|line| !line.starts_with("2 runs in")).skip(1).map(str::trim).collect();
     let starts = [
         "2 of 2  no-crashes/node-crash",
         "looks like BUG-7, fixed in 2.0 (https://example.org/7)",

@@ -216,7 +216,9 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
 #[test]
 fn a_worker_sweeps_its_shard_past_a_known_violation() {
     let service = service_with_known_violation(ONCE);
-    let (service, elsewhere, port) = (service.path(), tempfile::tempdir().unwrap(), free_port());
+    let service = service.path();
+    let elsewhere = tempfile::tempdir().unwrap();
+    let port = free_port();
     let _server = start_nats(elsewhere.path(), port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
     let _worker = start(service, &format!("gate worker {queue}"), &elsewhere.path().join("worker.log"));
@@ -330,7 +332,8 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     let port = free_port();
     let _server = start_nats(directory, port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
-    let (worker_log, submit_log) = (directory.join("worker.log"), directory.join("submit.log"));
+    let worker_log = directory.join("worker.log");
+    let submit_log = directory.join("submit.log");
     fs::write(
         directory.join("small.toml"),
         "testbed = 'sim'\nnodes = 1\nrate = 100.0\ntime-limit = '1s'\nnemesis = ['none']",

@@ -26,7 +26,8 @@ fn help_and_version_do_not_depend_on_the_working_directory() {
 fn a_report_is_not_written_through_symbolic_links() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let (run_directory, outside) = (simulated_run(directory), directory.join("outside"));
+    let run_directory = simulated_run(directory);
+    let outside = directory.join("outside");
     fs::create_dir(&outside).unwrap();
     for name in ["report/index.html", "report/rate.svg", "verdict.json"] {
         fs::remove_file(run_directory.join(name)).unwrap();

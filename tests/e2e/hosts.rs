@@ -53,8 +53,10 @@ impl Site {
         let address = |number| {
             if self.has_ipv6_peers { format!("[fd09::{number}]") } else { format!("10.9.0.{number}") }
         };
-        let peers =
-            Vec::from_iter((1..=count).map(|number| format!("{number}={}:7100", address(number)))).join(",");
+        let peers = (1..=count)
+            .map(|number| format!("{number}={}:7100", address(number)))
+            .collect::<Vec<_>>()
+            .join(",");
         let (inside, port) = if self.has_nat { ("ip netns exec box", 7000) } else { ("", 7100) };
         let inventory = machines.read("hosts.toml");
         let mut running =
@@ -164,8 +166,8 @@ while True:
 #[requires("root", "sshd", "python3")]
 #[test]
 fn datagrams_and_short_connections_across_a_cut_disprove_it() {
-    let (crossed, test) =
-        ("still received data from", "--system gossip.toml --workload none --faults faults.toml");
+    let crossed = "still received data from";
+    let test = "--system gossip.toml --workload none --faults faults.toml";
     for hole in [None, Some(("iptables", "udp")), Some(("ip6tables", "udp")), Some(("iptables", "tcp"))] {
         let machines = Machines::three();
         machines.write("faults.toml", CUT_OFF_N1);

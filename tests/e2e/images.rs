@@ -179,7 +179,8 @@ fn a_rolling_upgrade_to_an_image_that_ignores_the_old_data_loses_writes() {
 #[requires("skopeo", "umoci", "redis-server", "docker-registry")]
 #[test]
 fn images_come_from_a_registry_or_a_local_engine_and_are_cached() {
-    let (project, address) = (Project::new(), format!("127.0.0.1:{}", free_port()));
+    let project = Project::new();
+    let address = format!("127.0.0.1:{}", free_port());
     project.write(
         "registry.yml",
         &format!("version: 0.1\nstorage: {{ inmemory: {{}} }}\nhttp: {{ addr: '{address}' }}"),
@@ -221,7 +222,8 @@ fn images_come_from_a_registry_or_a_local_engine_and_are_cached() {
 #[requires("skopeo", "umoci", "redis-server")]
 #[test]
 fn a_hostile_image_reaches_no_files_of_the_machine() {
-    let (project, outside) = (Project::new(), tempfile::tempdir().unwrap());
+    let project = Project::new();
+    let outside = tempfile::tempdir().unwrap();
     let victim = outside.path().display();
     fs::write(outside.path().join("secret"), "password").unwrap();
     // Links to the machine's files: under a later layer, and as a volume, the working directory and a mount point.

@@ -213,10 +213,8 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
             ),
         )
     };
-    let (flawed, atomic) = (
-        "os.path.exists('state') and os.unlink('state'); os.rename('new', 'state')",
-        "os.rename('new', 'state')",
-    );
+    let flawed = "os.path.exists('state') and os.unlink('state'); os.rename('new', 'state')";
+    let atomic = "os.rename('new', 'state')";
     // In real time, a plain kill now and then falls between the two calls. In virtual time, they are microseconds apart.
     test(if cfg!(target_arch = "x86_64") { "sim" } else { "test" }, flawed, "kind = 'kill'").expect_code(0);
     let at_points = "kind = 'io-point', action = 'kill'";

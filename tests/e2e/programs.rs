@@ -111,7 +111,8 @@ fn the_pages_quote_the_examples() {
     ] {
         assert!(read(page).contains(&read(&format!("examples/{file}"))), "{page} differs from {file}");
     }
-    let (directory, page) = (examples(), read("models.md"));
+    let directory = examples();
+    let page = read("models.md");
     fs::write(
         directory.path().join("history.jsonl"),
         page.split("```json\n").nth(1).unwrap().split("```").next().unwrap(),

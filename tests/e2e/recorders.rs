@@ -122,7 +122,8 @@ fn the_documented_python_test_passes() {
 #[requires("go")]
 #[test]
 fn the_documented_go_test_passes() {
-    let (directory, module) = (tempfile::tempdir().unwrap(), "github.com/labrys-rs/labrys/sdk/go");
+    let directory = tempfile::tempdir().unwrap();
+    let module = "github.com/labrys-rs/labrys/sdk/go";
     let test = format!(
         "package a\nimport (\"testing\"; labrys \"{module}\")\n{}",
         example("## In a Go test", "Check(")

@@ -34,7 +34,8 @@ fn serve(directory: &Path) -> (Process, String) {
 
 /// Sends a request without normalizing its path. Returns the status and the body.
 fn request(address: &str, line: &str, host: &str) -> (u16, Vec<u8>) {
-    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), Vec::new());
+    let mut stream = TcpStream::connect(address).unwrap();
+    let mut response = Vec::new();
     write!(stream, "{line} HTTP/1.0\r\nHost: {host}\r\n\r\n").unwrap();
     stream.read_to_end(&mut response).unwrap();
     let body = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap() + 4;
@@ -103,10 +104,12 @@ fn the_server_is_read_only_and_stays_in_its_directory() {
 #[test]
 fn the_live_page_of_a_run_whose_model_is_a_program_does_not_execute_it() {
     let directory = tempfile::tempdir().unwrap();
-    let (here, live) = (directory.path(), simulate_valid(directory.path()));
+    let here = directory.path();
+    let live = simulate_valid(directory.path());
     fs::remove_dir_all(live.join("report")).unwrap();
     fs::remove_file(live.join("verdict.json")).unwrap();
-    let (model, trace) = (here.join("model.py"), here.join("executed"));
+    let model = here.join("model.py");
+    let trace = here.join("executed");
     fs::write(&model, format!("open({trace:?}, 'w')")).unwrap();
     let config = fs::read_to_string(live.join("test.toml")).unwrap();
     assert!(config.contains("\nmodel = \"\"\n"), "{config}");
@@ -135,7 +138,8 @@ fn a_browser_follows_a_run_to_its_report() {
     fs::write(live.join("history.jsonl"), lines[..cut].concat() + &lines[cut][..20]).unwrap();
 
     let (_server, address) = serve(here);
-    let (mut browser, url) = (Browser::start(1400, 900), format!("http://{address}/"));
+    let mut browser = Browser::start(1400, 900);
+    let url = format!("http://{address}/");
     browser.open(&url);
     assert_eq!(browser.text("header .reason"), "1 running, 1 valid");
     browser.click("header a");

@@ -117,7 +117,7 @@ fn every_partition_cuts_a_link_in_use() {
             900 + n * 100
         )
     };
-    fs::write(project.path().join("faults.toml"), String::from_iter((1..=10).map(fault))).unwrap();
+    fs::write(project.path().join("faults.toml"), (1..=10).map(fault).collect::<String>()).unwrap();
     for testbed in ["sim", "test"] {
         run(project.path(), &format!("{testbed} {BRIEFLY} --workload none --faults faults.toml"))
             .expect_code(0);

@@ -78,7 +78,10 @@ fn listing_the_faults_of_a_run_gives_the_same_run() {
         let history = latest(directory, "history.jsonl");
         // The last events may move by microseconds, when the harness's own threads contend for a lock.
         let until_recovery = history.lines().take_while(|line| !line.contains(r#""f":"recovery""#));
-        Vec::from_iter(until_recovery.filter(|line| !line.contains(r#""f":"planned""#)).map(str::to_owned))
+        until_recovery
+            .filter(|line| !line.contains(r#""f":"planned""#))
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
     };
     let planned = history("--nemesis partition:one,kill:leader --nemesis-interval 300ms");
     assert!(injected(directory).len() > 2);

@@ -385,7 +385,8 @@ fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
     let machines = Machines::start();
     // Starts the cluster without Labrys. `/run/store.pid` holds a node's PID, and `/run/start.sh` restarts it.
     let peers: Vec<String> = (1..=COUNT).map(|number| format!("{number}=10.9.0.{number}:7000")).collect();
-    let (store, peers) = (machines.path("labrys-store").display().to_string(), peers.join(","));
+    let store = machines.path("labrys-store").display().to_string();
+    let peers = peers.join(",");
     for number in 1..=COUNT {
         let node = format!("exec {store} --id {number} --peers {peers} --data-dir /run/store");
         let start =

@@ -37,7 +37,7 @@ const GATE: &str = "test-count = 1\nrepetitions = 0\n[campaigns.suite]\ntestbed 
 /// Runs the gate, and lists its one violation as known. Returns that violation's name and headline.
 fn waive(project: &Path) -> (String, String) {
     let result = run(project, "gate gate.toml --seed 1 --json").expect_code(INVALID).json();
-    let violations = Vec::from_iter(result["summary"]["violations"].as_object().unwrap());
+    let violations: Vec<_> = result["summary"]["violations"].as_object().unwrap().into_iter().collect();
     let [(name, violation)] = violations[..] else { panic!("{violations:?}") };
     let waiver = format!("['{name}']\nsince = 2020-01-01\nticket = '1'\nexpires = 2099-01-01");
     fs::write(project.join("waivers.toml"), waiver).unwrap();

@@ -150,9 +150,11 @@ def dump():
 class Handler";
     let kill =
         "duration-ms = 250, kind = 'io-point', target = 'n1', action = 'kill', point = 'create data/dump'";
-    let kills = Vec::from_iter((0..12).map(|number| format!("{{ at-ms = {}, {kill} }}", 100 + 450 * number)));
+    let kills: Vec<_> =
+        (0..12).map(|number| format!("{{ at-ms = {}, {kill} }}", 100 + 450 * number)).collect();
     let example = Example::new(&kills.join(", "));
-    let (home, path) = (example.0.path(), example.0.path().join("db/server.py"));
+    let home = example.0.path();
+    let path = example.0.path().join("db/server.py");
     let server = fs::read_to_string(&path).unwrap().replace("class Handler", DUMP);
     let server = server.replace(STORED, &format!("{STORED}            dump()\n"));
     let weigh = |own, child| fs::write(&path, server.replace("SERVER_MIB", own).replace("CHILD_MIB", child));
@@ -179,8 +181,9 @@ fn a_replay_does_not_depend_on_when_mapped_pages_are_written_back() {
             "{{ at-ms = {at_ms}, duration-ms = 200, kind = 'power-cut', loss = '{loss}', target = 'n1' }}"
         )
     });
-    let example = Example::new(&Vec::from_iter(cuts).join(", "));
-    let (home, path) = (example.0.path(), example.0.path().join("db/server.py"));
+    let example = Example::new(&cuts.into_iter().collect::<Vec<_>>().join(", "));
+    let home = example.0.path();
+    let path = example.0.path().join("db/server.py");
     let server = fs::read_to_string(&path).unwrap();
     let server = server.replace("class Handler", concat!(include_str!("mapped_files.py"), "class Handler"));
     let server = server.replace("log.write(", "use_mapped_files(); log.write(");
@@ -214,7 +217,8 @@ threading.Thread(target=probe).start()
 class Handler";
     let fault = "{ at-ms = 500, duration-ms = 500, kind = 'disk', target = 'n1', fault = 'writes-fail' }";
     let example = Example::new(fault);
-    let (home, path) = (example.0.path(), example.0.path().join("db/server.py"));
+    let home = example.0.path();
+    let path = example.0.path().join("db/server.py");
     fs::write(&path, fs::read_to_string(&path).unwrap().replace("class Handler", PROBE)).unwrap();
     // The fault also hits the server's own log, so the verdict says nothing about the probe.
     example.simulate();
@@ -269,7 +273,8 @@ fn a_continuation_shares_the_past_and_not_the_future() {
 #[requires("python3")]
 fn one_command_leads_from_a_real_violation_to_its_cause() {
     let example = Example::new(PAUSE_AND_KILL);
-    let (home, server) = (example.0.path(), example.0.path().join("db/server.py"));
+    let home = example.0.path();
+    let server = example.0.path().join("db/server.py");
     // The writes stay in the process's buffer, so a kill loses them.
     fs::write(&server, fs::read_to_string(&server).unwrap().replace("log.flush()", "pass")).unwrap();
     run(home, &format!("test {EXAMPLE} --ops-per-key 10")).expect_code(INVALID);
@@ -310,7 +315,8 @@ fn one_command_leads_from_a_real_violation_to_its_cause() {
 fn a_run_with_a_long_history_can_be_inspected() {
     let example = Example::new(PAUSE_AND_KILL);
     example.simulate().expect_code(0);
-    let (home, path) = (example.0.path(), example.0.path().join("labrys-runs/latest/history.jsonl"));
+    let home = example.0.path();
+    let path = example.0.path().join("labrys-runs/latest/history.jsonl");
     // The readers divide a file of this size among threads.
     let padded = fs::read_to_string(&path).unwrap().replace('\n', &format!("{}\n", " ".repeat(16 << 10)));
     assert!(padded.len() > 2 << 20);

@@ -337,7 +337,8 @@ fn a_description_above_the_working_directory_replays() {
 #[test]
 fn a_description_at_a_path_installs_and_runs_its_own_versions() {
     let directory = example();
-    let (home, file) = (directory.path(), directory.path().join("my-db/system.toml"));
+    let home = directory.path();
+    let file = directory.path().join("my-db/system.toml");
     let program = "#!/bin/sh\necho \"in version $1\"; exit 3";
     fs::write(
         home.join("my-db/install.sh"),

@@ -35,9 +35,11 @@ print(json.dumps(history))";
 #[test]
 fn each_documented_filter_tells_a_stale_read_from_a_correct_one() {
     let page = fs::read_to_string(root().join("docs/formats.md")).unwrap();
-    let blocks =
-        |language: &str| Vec::from_iter(page.split("```").filter_map(|block| block.strip_prefix(language)));
-    let (inputs, filters) = (blocks("jsonl\n"), blocks("python\n"));
+    let blocks = |language: &str| {
+        page.split("```").filter_map(|block| block.strip_prefix(language)).collect::<Vec<_>>()
+    };
+    let inputs = blocks("jsonl\n");
+    let filters = blocks("python\n");
     assert_eq!((inputs.len(), filters.len()), (4, 4));
     let directory = tempfile::tempdir().unwrap();
     for (input, filter) in inputs.into_iter().zip(filters) {
@@ -61,7 +63,8 @@ fn the_skeleton_runs_only_once_each_blank_is_filled_in() {
         ["get", "1", "1767000001.000000002"],
     ];
     let objects = rows.map(|[f, v, t]| format!(r#"{{"verb": "{f}", "v": {v}, "t": {t}}}"#));
-    let (lines, array) = (objects.join("\n"), objects.join(","));
+    let lines = objects.join("\n");
+    let array = objects.join(",");
     let table = format!("verb\tv\tt\n{}\n", rows.map(|row| row.join("\t")).join("\n"));
     let directory = tempfile::tempdir().unwrap();
     for text in [
@@ -118,9 +121,11 @@ fn every_history_of_the_corpus_has_its_verdict() {
     let corpus = fs::read_to_string(root().join("tests/corpus/verdicts.txt")).unwrap();
     let lines: Vec<&str> = corpus.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     let directory = tempfile::tempdir().unwrap();
-    let (mut checked, mut wrong) = (0, Vec::new());
+    let mut checked = 0;
+    let mut wrong = Vec::new();
     for case in lines.chunk_by(|_, next| !next.starts_with("== ") && !next.starts_with("-- ")) {
-        let (header, content) = (&case[0][3..], &case[1..]);
+        let header = &case[0][3..];
+        let content = &case[1..];
         if !content.is_empty() {
             write(&directory.path().join(header.split(' ').next().unwrap()), &(content.join("\n") + "\n"));
         }

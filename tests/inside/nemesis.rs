@@ -164,7 +164,8 @@ impl Fixture {
 
     /// Collects the exit statuses of nodes until `enough` returns `true` for them, and checks that every exit was expected.
     pub fn wait_for_expected_exits(&self, what: &str, enough: impl Fn(&[String]) -> bool) -> Result {
-        let (mut statuses, mut crashes) = (Vec::new(), Vec::new());
+        let mut statuses = Vec::new();
+        let mut crashes = Vec::new();
         eventually(what, || {
             for seen in self.runtime.block_on(self.db.observe()).unwrap_or_default() {
                 if let Observation::Exit { status, expected, environment, .. } = seen {

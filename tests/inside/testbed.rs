@@ -96,7 +96,8 @@ fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 fn urgent(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     const GROUP: &str = "/proc/self/autogroup";
     let testbed = build(namespaces, 1, arguments)?;
-    let (plain, urgent) = (&testbed.hosts()[0], &hosts_from(testbed.config())?[0]);
+    let plain = &testbed.hosts()[0];
+    let urgent = &hosts_from(testbed.config())?[0];
     plain.run("sh", &["-c", &format!("printf %s -1 > {GROUP}")])?;
     contains(plain.run("cat", &[GROUP])?, "nice 0")?;
     contains(urgent.run("cat", &[GROUP])?, "nice -10")?;
@@ -218,7 +219,8 @@ fn process_in(directory: &Path, name: &str) -> Result<ProcessIdentity> {
 
 fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
-    let (host, directory) = (&testbed.hosts()[0], directory_of(arguments)?);
+    let host = &testbed.hosts()[0];
+    let directory = directory_of(arguments)?;
     let sleeper = |name: &str| format!("sh -c 'echo $$ > {}/{name}; exec sleep 1000'", directory.display());
     let detach =
         |wrapper: &str, name: &str| format!("(setsid {wrapper} {} >/dev/null 2>&1 &)", sleeper(name));
@@ -231,7 +233,8 @@ fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     host.run("sh", &["-c", &detach("", "service")])?;
     let members = ["forked", "container", "service"].map(|name| process_in(directory, name));
     let members = members.into_iter().collect::<Result<Vec<_>>>()?;
-    let (runner, script) = (Arc::clone(host), sleeper("command"));
+    let runner = Arc::clone(host);
+    let script = sleeper("command");
     std::thread::spawn(move || runner.run_within(Duration::from_secs(600), "sh", &["-c", &script]));
     let command = process_in(directory, "command")?;
     let is_in = |process, state| host.process_state(process).is_ok_and(|found| found == state);

@@ -111,7 +111,8 @@ fn hidden_leader(fixture: &Fixture) -> Result {
     let leader = fixture.position(&before)?;
     let mut armed_before_outage = Waiting::new(fixture)?;
     // Hide the leader from the observer only.
-    let (host, observer) = (fixture.host(leader)?, OBSERVER_ADDRESS.to_string());
+    let host = fixture.host(leader)?;
+    let observer = OBSERVER_ADDRESS.to_string();
     let rule = |change: &str| host.run("iptables", &["-w", change, "INPUT", "-s", &observer, "-j", "DROP"]);
     rule("-I")?;
     fixture

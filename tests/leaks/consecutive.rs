@@ -71,7 +71,8 @@ fn a_series_leaks_nothing() {
     }
     for (number, samples) in harnesses.iter().enumerate() {
         let most = |samples: &[Sample]| samples.iter().map(|sample| sample.descriptors).max().unwrap_or(0);
-        let (early, late) = (most(&samples[..samples.len() / 2]), most(&samples[samples.len() / 2..]));
+        let early = most(&samples[..samples.len() / 2]);
+        let late = most(&samples[samples.len() / 2..]);
         println!("run {}: at most {early} descriptors in the first half, {late} in the second", number + 1);
         assert!(early > 0, "run {} was not observed in {} samples", number + 1, samples.len());
         assert!(late <= early + SLACK_DESCRIPTORS, "run {}: {early} descriptors became {late}", number + 1);

@@ -65,7 +65,8 @@ fn build_wheel(out: &Path) -> Result<PathBuf> {
 
 fn build_archive(programs: &Path, out: &Path) -> Result<()> {
     let name = format!("labrys-{VERSION}-{ARCHITECTURE}-linux");
-    let (prefix, labrys) = (out.join(&name), programs.join("labrys"));
+    let prefix = out.join(&name);
+    let labrys = programs.join("labrys");
     for program in PROGRAMS {
         let path = programs.join(program);
         let headers =

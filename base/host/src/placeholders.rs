@@ -35,7 +35,8 @@ pub fn variables_in(text: &str) -> impl Iterator<Item = &str> {
 /// they are: the shell's `${name}`, braces around anything but a name, a variable without a value, and the names in `later`, which another
 /// pass will expand.
 pub fn expand<'v>(text: &str, later: &[&str], value_of: impl Fn(&str) -> Option<&'v str>) -> String {
-    let (mut expanded, mut copied) = (String::new(), 0);
+    let mut expanded = String::new();
+    let mut copied = 0;
     for Placeholder { range, name, braces } in placeholders(text).filter(|found| !later.contains(&found.name))
     {
         let Some(inner) = (if braces % 2 == 1 { value_of(name) } else { Some(name) }) else { continue };

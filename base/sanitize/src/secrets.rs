@@ -185,7 +185,8 @@ impl Registry {
         });
         let mut found: Vec<_> = literals.chain(passwords).collect();
         found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
-        let (mut concealed, mut end) = (String::new(), 0);
+        let mut concealed = String::new();
+        let mut end = 0;
         for (range, variable) in found {
             if range.start >= end {
                 concealed.extend([&text[end..range.start], "${", variable, "}"]);
@@ -197,7 +198,8 @@ impl Registry {
 
     fn reveal(&self, text: &str) -> Result<String, String> {
         let opening = format!("${{{PREFIX}");
-        let (mut revealed, mut rest) = (String::new(), text);
+        let mut revealed = String::new();
+        let mut rest = text;
         while let Some(start) = rest.find(&opening)
             && let Some((variable, after)) = rest[start + 2..].split_once('}')
         {
@@ -227,7 +229,8 @@ impl Registry {
     }
 
     fn mask_file(&self, path: &Path) -> io::Result<()> {
-        let (mut file, mut chunk) = (File::open(path)?, Vec::new());
+        let mut file = File::open(path)?;
+        let mut chunk = Vec::new();
         for offset in (0u64..).step_by(CHUNK_BYTES - MAX_BYTES) {
             chunk.clear();
             file.seek(SeekFrom::Start(offset))?;

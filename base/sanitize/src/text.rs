@@ -36,7 +36,7 @@ pub fn line(text: impl Display) -> String {
     if chars[indent..].starts_with(&[':', ':']) {
         chars[indent] = char::REPLACEMENT_CHARACTER;
     }
-    break_log_commands(&String::from_iter(chars), "\u{fffd}")
+    break_log_commands(&chars.into_iter().collect::<String>(), "\u{fffd}")
 }
 
 /// Applies [`line()`] to each line of `text`. Line breaks are kept, and tabs become spaces.

@@ -186,7 +186,9 @@ impl<'s> Stepper<'s> {
             return Ok(Searched::Undecided);
         }
         let steps_before = self.steps_left.get();
-        let (mut stack, mut seen, mut were_legal) = (vec![(0_u128, start.clone())], FxHashSet::default(), 0);
+        let mut stack = vec![(0_u128, start.clone())];
+        let mut seen = FxHashSet::default();
+        let mut were_legal = 0;
         while let Some((done, state)) = stack.pop() {
             let waiting = || intervals.iter().enumerate().filter(|(at, _)| done >> at & 1 == 0);
             let Some(deadline) = waiting().filter_map(|(_, interval)| Some(interval.completed?.at)).min()
@@ -373,7 +375,7 @@ impl Attempt<'_> {
         };
         for other in earlier.chain(later) {
             let rest = kept.iter().copied().filter(|&rank| rank != crashed);
-            if let Some(ranks) = accept(&Vec::from_iter(rest.chain([other])))? {
+            if let Some(ranks) = accept(&rest.chain([other]).collect::<Vec<_>>())? {
                 return shrink(ranks, usize::MAX, accept);
             }
         }
@@ -409,7 +411,7 @@ impl Attempt<'_> {
         for neighbours in NEIGHBOURS {
             let around = focus.saturating_sub(neighbours)..end.min(focus + neighbours + 1);
             let near = around.chain(end.saturating_sub(neighbours)..end).filter(|&rank| rank >= self.start);
-            if let Some(ranks) = self.refuted(&Vec::from_iter(near.chain(sources.iter().copied())))? {
+            if let Some(ranks) = self.refuted(&near.chain(sources.iter().copied()).collect::<Vec<_>>())? {
                 return Ok(Some(ranks));
             }
         }
@@ -513,9 +515,11 @@ fn shrink(
 ) -> Result<Option<Vec<usize>>, Exhausted> {
     let mut size = kept.len().div_ceil(2).max(1);
     loop {
-        let (before, mut needed) = (kept.len(), 0);
+        let before = kept.len();
+        let mut needed = 0;
         while needed * size < kept.len() {
-            let (from, to) = (needed * size, kept.len().min((needed + 1) * size));
+            let from = needed * size;
+            let to = kept.len().min((needed + 1) * size);
             match accept(&[&kept[..from], &kept[to..]].concat())? {
                 Some(rest) if rest.len() < kept.len() => kept = rest,
                 Some(_) | None if needed == limit => return Ok(None),

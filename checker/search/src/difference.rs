@@ -24,9 +24,9 @@ pub fn differing(text: &str, other: &str) -> String {
         return text.to_owned();
     }
     let separator = if text.contains(", ") { ", " } else { " " };
-    let (items, others): (Vec<&str>, Vec<&str>) =
-        (text.split(separator).collect(), other.split(separator).collect());
-    let known = LazyCell::new(|| FxHashSet::from_iter(others.iter().copied()));
+    let items: Vec<&str> = text.split(separator).collect();
+    let others: Vec<&str> = other.split(separator).collect();
+    let known = LazyCell::new(|| others.iter().copied().collect::<FxHashSet<_>>());
     // An insertion or a removal shifts the items after it, so positions count only if the lengths are equal.
     let differs = |&at: &usize| {
         if items.len() == others.len() { items[at] != others[at] } else { !known.contains(items[at]) }
@@ -62,9 +62,11 @@ fn differing_item(item: &str, other: &str) -> String {
     let parts =
         [Some((0, CONTEXT_BYTES)), near, Some((item.len().saturating_sub(CONTEXT_BYTES), item.len()))];
     let boundary = |at: usize| (0..=at.min(item.len())).rfind(|&at| item.is_char_boundary(at)).unwrap_or(0);
-    let (mut text, mut end) = (String::new(), 0);
+    let mut text = String::new();
+    let mut end = 0;
     for (from, to) in parts.into_iter().flatten() {
-        let (from, to) = (boundary(from).max(end), boundary(to).max(end));
+        let from = boundary(from).max(end);
+        let to = boundary(to).max(end);
         text.push_str(if from > end { "…" } else { "" });
         text.push_str(&item[from..to]);
         end = to;

@@ -186,7 +186,8 @@ impl Domain {
 }
 
 fn closure(states: States, steps: &[States]) -> States {
-    let (mut all, mut new) = (states, states);
+    let mut all = states;
+    let mut new = states;
     while new != 0 {
         let next = bits(new).fold(0, |next, state| next | steps[state]);
         new = next & !all;

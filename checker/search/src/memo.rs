@@ -81,7 +81,8 @@ impl Memo {
             self.chunks.push(vec![0; CHUNK * self.entry_words].into_boxed_slice());
         }
         let entry = u32::try_from(self.entries).map_err(|_| Exhausted::Memory(self.bytes()))?;
-        let (key_words, entry_words) = (self.key_words, self.entry_words);
+        let key_words = self.key_words;
+        let entry_words = self.entry_words;
         let words = self.entry_mut(entry);
         words[..key_words].copy_from_slice(key);
         if entry_words > key_words {
@@ -89,7 +90,8 @@ impl Memo {
             self.push_used(entry, used);
         }
         self.entries += 1;
-        let (chunks, table) = (&self.chunks, &mut self.table);
+        let chunks = &self.chunks;
+        let table = &mut self.table;
         table
             .insert_unique(hash, entry, |&other| hash_of(&words_of(chunks, entry_words, other)[..key_words]));
         Ok(())
@@ -174,7 +176,8 @@ mod tests {
         let limit = 1 << 20;
         let meter = Meter::new(Budget::unlimited().with_memory_limit_bytes(limit));
         let mut account = crate::budget::Account::open(&meter);
-        let (mut memo, sets) = (Memo::new(2, false), CrashSets::new());
+        let mut memo = Memo::new(2, false);
+        let sets = CrashSets::new();
         let refused = (0..1_000_000_u64).find_map(|key| {
             let outcome = memo.insert(&[key, key], CrashSets::EMPTY, &sets, &meter).map(|_| ());
             outcome.and_then(|()| account.set(memo.bytes())).err()

@@ -254,14 +254,17 @@ impl Problem {
         let mut crashed = 0;
         for end in ends(intervals) {
             pace.work(1)?;
-            let (position, interval) = (end.interval as usize, &intervals[end.interval as usize]);
+            let position = end.interval as usize;
+            let interval = &intervals[end.interval as usize];
             let call = call_of[position];
             match (end.is_completion, interval.completed) {
                 (false, None) if self.calls.pure[call as usize] => {}
                 (false, None) => {
                     if group_of[call as usize] == NONE {
                         group_of[call as usize] = self.groups.len() as u32;
-                        let (arrivals, positions, ranks) = (Vec::new(), Vec::new(), Vec::new());
+                        let arrivals = Vec::new();
+                        let positions = Vec::new();
+                        let ranks = Vec::new();
                         self.groups.push(Group {
                             call,
                             arrivals,
@@ -321,7 +324,8 @@ struct End {
 fn ends(intervals: &[Interval<Call>]) -> Vec<End> {
     let mut ends = Vec::with_capacity(2 * intervals.len());
     for (interval, position) in intervals.iter().zip(0..) {
-        let (at, index) = (interval.invoked_at, interval.operation);
+        let at = interval.invoked_at;
+        let index = interval.operation;
         ends.push(End { at, is_completion: false, index, interval: position });
         if let Some(completed) = interval.completed {
             assert!(completed.at >= interval.invoked_at, "an operation completes after its invocation");

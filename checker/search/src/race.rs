@@ -192,7 +192,9 @@ pub(crate) fn race(
         }
     };
     let mut turn = FIRST_TURN.0 * problem.entries.len() as u64 + FIRST_TURN.1;
-    let (mut steps, mut furthest, mut peak_bytes) = (0, 0, 0);
+    let mut steps = 0;
+    let mut furthest = 0;
+    let mut peak_bytes = 0;
     // The last lane runs next. The breadth-first search is not built until the first turn is over.
     let mut lanes: Vec<Lane<'_>> = Vec::new();
     if algorithm == Algorithm::BreadthFirst {
@@ -253,7 +255,9 @@ pub(crate) fn race(
             Some(Found::GivenUp(Exhausted::Memory(_))) if !lanes.is_empty() => steps += lane.runner.steps(),
             Some(found) => {
                 steps += lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
-                let (algorithm, configurations, rounds) = (lane.name, steps, 1);
+                let algorithm = lane.name;
+                let configurations = steps;
+                let rounds = 1;
                 return Solved { found, algorithm, configurations, furthest, bound, rounds, peak_bytes };
             }
         }

@@ -32,7 +32,9 @@ pub(crate) fn refine(
     turn: Turn<'_>,
 ) -> Solved {
     let mut counted = vec![false; problem.groups.len()];
-    let (mut configurations, mut rounds, mut peak_bytes) = (0, 0, 0);
+    let mut configurations = 0;
+    let mut rounds = 0;
+    let mut peak_bytes = 0;
     // Upper bound on the reachable level.
     let mut bound = None;
     loop {

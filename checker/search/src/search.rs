@@ -487,7 +487,8 @@ impl<'p> Search<'p> {
                 continue;
             }
             self.check_if_due(account)?;
-            let (call, number) = (group.call, number as u32);
+            let call = group.call;
+            let number = number as u32;
             let is_used_up = if self.counted[number as usize] {
                 self.crash_sets.used(self.used, number) == invoked
             } else {

@@ -43,9 +43,11 @@ impl Turns<'_> {
         // The position in this list is a partition's rank.
         let mut open: Vec<usize> = (0..sizes.len()).collect();
         open.sort_unstable_by_key(|&position| (Reverse(sizes[position]), position));
-        let (mut decided, mut factor) = (Vec::new(), 1_u64);
+        let mut decided = Vec::new();
+        let mut factor = 1_u64;
         while !open.is_empty() {
-            let (next_rank, first_invalid) = (AtomicUsize::new(0), AtomicUsize::new(usize::MAX));
+            let next_rank = AtomicUsize::new(0);
+            let first_invalid = AtomicUsize::new(usize::MAX);
             let is_wanted = |rank: usize| all || rank <= first_invalid.load(Ordering::Relaxed);
             let verdicts: Vec<OnceLock<V>> = open.iter().map(|_| OnceLock::new()).collect();
             let drain = || {

@@ -50,7 +50,8 @@ impl Uses {
         if depth == 0 || small == large || small == Self::NONE || large == Self::NONE {
             return small <= large;
         }
-        let (small, large) = (self.children[small as usize], self.children[large as usize]);
+        let small = self.children[small as usize];
+        let large = self.children[large as usize];
         (0..2).all(|side| self.is_at_most_within(small[side], large[side], depth - 1))
     }
 

@@ -92,7 +92,8 @@ pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Resu
         return Ok(());
     }
     // The first value of each type.
-    let (mut written, mut read) = (BTreeMap::new(), BTreeMap::new());
+    let mut written = BTreeMap::new();
+    let mut read = BTreeMap::new();
     let mut has_several_results = false;
     for (f, value) in history.events().iter().flat_map(|event| values_in(event, model)) {
         let (examples, others, values) = match f {
@@ -104,7 +105,7 @@ pub(super) fn refuse_other_types(history: &History, model: &Declaration) -> Resu
         for value in values {
             // Maps are of one type if they have the same fields.
             let entries = if let Value::Map(entries) = value { &entries[..] } else { &[] };
-            let fields = BTreeSet::from_iter(entries.iter().map(|(name, _)| name));
+            let fields: BTreeSet<_> = entries.iter().map(|(name, _)| name).collect();
             for kind in Type::all_of(value) {
                 let kind = (*kind, fields.clone());
                 if others.contains_key(&kind) {

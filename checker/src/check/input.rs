@@ -18,7 +18,8 @@ use crate::run::invariants::Available;
 use crate::types::checker::CheckError;
 
 pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration) -> Result<(), CheckError> {
-    let (untimed, name) = (history.source().untimed, model.name);
+    let untimed = history.source().untimed;
+    let name = model.name;
     if untimed > 0 && Available::from(spec.availability).is_limited() {
         return usage(format!(
             "{untimed} events have no time, so availability cannot be measured. Remove the availability limits, e.g. --max-outage"
@@ -82,7 +83,7 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, model: &Declaration)
 pub fn require_parts(history: &History) -> Result<(), CheckError> {
     require_parts_of_fitting_models(history)?;
     for (offset, f, part) in &history.source().missing {
-        let functions = Vec::from_iter(declarations().filter_map(|model| model.function(f)));
+        let functions: Vec<_> = declarations().filter_map(|model| model.function(f)).collect();
         if !functions.is_empty() && functions.iter().all(|function| function.requires.contains(part)) {
             return Err(lacks(*offset, f, *part));
         }
@@ -217,7 +218,8 @@ fn misplaced_field(operation: &Operation<'_>, model: &Declaration) -> Option<Str
     if model.fields.is_empty() || !matches!(model.property, Property::Linearizable { .. }) {
         return None;
     }
-    let (f, function) = (operation.f(), model.function(operation.f())?);
+    let f = operation.f();
+    let function = model.function(operation.f())?;
     let invocation = ("invocation", operation.fields(), function.given);
     let completion = ("completion", operation.result_fields(), function.returned);
     for ((side, fields, read), (_, opposite, read_opposite)) in
@@ -258,7 +260,9 @@ pub(super) fn says_nothing(operation: &Operation<'_>, result: &Value) -> bool {
 
 /// Fails if some updates return `true` and the others nothing, as when Go's `omitempty` or Protocol Buffers leave out `false`.
 fn refuse_omitted_false(operations: &[Operation<'_>], model: &Declaration) -> Result<(), CheckError> {
-    let (mut has_true, mut with_false, mut silent) = (false, BTreeSet::new(), BTreeMap::new());
+    let mut has_true = false;
+    let mut with_false = BTreeSet::new();
+    let mut silent = BTreeMap::new();
     for operation in operations {
         let f = operation.f();
         // A delete of a range may count the keys.
@@ -313,7 +317,8 @@ impl<'h> Ignored<'h> {
         model: &Declaration,
         operations: &[Operation<'_>],
     ) -> String {
-        let (f, name) = (operation.f(), model.name);
+        let f = operation.f();
+        let name = model.name;
         let other = other_model(operations)
             .map(|other| format!(" The model {other} reads it: add --model {other}."))
             .unwrap_or_default();

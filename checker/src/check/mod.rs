@@ -169,9 +169,10 @@ fn check_without_clients(
 ) -> Result<Verdict, CheckError> {
     let checkers = other_checkers(history, &CheckSpec { allow_vacuous: true, ..spec.clone() });
     let verdict = CheckConfig { context: *context, ..checkers }.check(history)?;
-    let not_checked = Vec::from_iter(
-        (!has_commands(history)).then(|| "consistency, because the run had no clients".to_owned()),
-    );
+    let not_checked: Vec<_> = (!has_commands(history))
+        .then(|| "consistency, because the run had no clients".to_owned())
+        .into_iter()
+        .collect();
     let mut verdict = Verdict { spec: spec.clone(), not_checked, ..verdict };
     add_command_scope(&mut verdict, history);
     coverage::add_to(&mut verdict, history, &[], context);

@@ -147,9 +147,10 @@ fn satisfied_levels(
         return None;
     }
     let requested = Level::named(&check.levels.as_ref()?.requested)?;
-    let (mut satisfied, mut undecided) = (Levels::default(), Levels::default());
+    let mut satisfied = Levels::default();
+    let mut undecided = Levels::default();
     // Check stronger levels first: if one holds, the weaker levels that it implies need no check.
-    for level in Vec::from_iter(Level::all()).into_iter().rev() {
+    for level in Level::all().collect::<Vec<_>>().into_iter().rev() {
         let mut anomalies = check.evidence.iter().filter(|found| matches!(found, Evidence::Anomaly(_)));
         if level.included().contains(requested)
             || anomalies.any(|found| level.is_violated_by(found))

@@ -112,7 +112,8 @@ pub(super) fn may_mix_clocks(history: &History) -> bool {
     if !history.source().lacks_clients && successes.any(|event| !clients.insert(&event.process)) {
         return false;
     }
-    let (mut starts_ns, mut durations_ns) = (Vec::new(), Vec::new());
+    let mut starts_ns = Vec::new();
+    let mut durations_ns = Vec::new();
     for operation in history.operations().iter().filter(|it| it.completion().kind() != EventKind::Info) {
         let start_ns = operation.invoke_time_ns();
         starts_ns.push(start_ns);

@@ -41,7 +41,8 @@ pub fn check_with(
             "--{option} does nothing: it applies only to built-in models, not to {model}. Remove the option"
         ));
     }
-    let (judge, is_run) = (Judge::Own(model, own.to_vec()), is_run(history, spec));
+    let judge = Judge::Own(model, own.to_vec());
+    let is_run = is_run(history, spec);
     let question = Question { judge, is_detected: false, are_transactions: false, is_run };
     // Fix every option that could give several readings, except the order of events.
     let literal = CheckSpec {

@@ -72,7 +72,8 @@ pub(super) fn check(
         && (rewrite::has_similar_keys(history, question) || rewrite::has_null_words(history));
     let comparisons =
         if needs_both { vec![Some(Compare::Loose), Some(Compare::Exact)] } else { vec![spec.compare] };
-    let (mut verdicts, is_exact) = (Vec::new(), spec.compare == Some(Compare::Exact));
+    let mut verdicts = Vec::new();
+    let is_exact = spec.compare == Some(Compare::Exact);
     for (history, order_by) in orders {
         for &compare in &comparisons {
             let mut spec = CheckSpec { compare, ..spec.clone() };
@@ -87,7 +88,8 @@ pub(super) fn check(
 
 impl Readings<'_> {
     fn check_all(&mut self, mut spec: CheckSpec) -> Result<(), CheckError> {
-        let (history, source) = (self.history, self.history.source());
+        let history = self.history;
+        let source = self.history.source();
         let asked = CheckSpec { compare: spec.compare.filter(|it| *it == Compare::Loose), ..spec.clone() };
         let is_initial_open = spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
         if spec.initial.is_none() && source.initial.is_none() {

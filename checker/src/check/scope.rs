@@ -81,7 +81,8 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
     let detected =
         if question.is_detected { " (detected from the operations; change with --model)" } else { "" };
     let is_by_anomalies = verdict.checks.iter().any(|check| check.checker == Isolation::NAME);
-    let (mut model, rw_register) = (question.name().to_owned(), DataModel::RwRegister.name());
+    let mut model = question.name().to_owned();
+    let rw_register = DataModel::RwRegister.name();
     let level = match question.property() {
         // See `AnomaliesFirst`.
         Some(Property::Linearizable) if is_by_anomalies => {
@@ -116,7 +117,9 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
     let outcomes = read.outcomes.iter().map(|(text, outcome)| format!("{text:?} means {}", outcome.name()));
     let names = read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
     let mappings: Vec<String> = names.chain(outcomes).collect();
-    assumptions.extend((!mappings.is_empty()).then(|| mappings.join(", ")));
+    if !mappings.is_empty() {
+        assumptions.push(mappings.join(", "));
+    }
     if history.order_by() == OrderBy::Time
         && history.has_keys()
         && matches!(question.property(), Some(Property::Linearizable))
@@ -166,14 +169,15 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
         .ignore_fields
         .iter()
         .map(|name| if name == "*" { "all that are not standard" } else { name });
-    gaps.extend(
-        (!spec.read.ignore_fields.is_empty())
-            .then(|| format!("the ignored fields: {}", ignored.collect::<Vec<_>>().join(", "))),
-    );
-    gaps.extend(spec.allow_vacuous.then(|| {
-        "whether each function succeeded at least once, and any update was observed (--allow-vacuous)"
-            .to_owned()
-    }));
+    if !spec.read.ignore_fields.is_empty() {
+        gaps.push(format!("the ignored fields: {}", ignored.collect::<Vec<_>>().join(", ")));
+    }
+    if spec.allow_vacuous {
+        gaps.push(
+            "whether each function succeeded at least once, and any update was observed (--allow-vacuous)"
+                .to_owned(),
+        );
+    }
     gaps.extend(verdict.checks.iter().flat_map(|check| &check.not_checked).cloned());
     if !question.is_run {
         gaps.extend(metadata(history, spec));
@@ -246,7 +250,8 @@ fn unobserved(history: &History) -> Option<String> {
 /// Describes the reads that ended with an unknown outcome for another reason than a timeout or the like. An exception in a test, such as
 /// Python's `KeyError`, may have been the answer.
 fn unanswered_reads(history: &History, spec: &CheckSpec) -> Option<String> {
-    let (mut count, mut errors) = (0_usize, BTreeSet::new());
+    let mut count = 0_usize;
+    let mut errors = BTreeSet::new();
     for event in history.events() {
         if event.kind == EventKind::Info
             && event.process.is_client()

@@ -63,7 +63,8 @@ fn of_list<'c>(list: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Opti
 }
 
 fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> Anomaly {
-    let (mut insertions, mut removals) = (0, 0);
+    let mut insertions = 0;
+    let mut removals = 0;
     for other in earlier {
         insertions += usize::from(other.role == Role::Insert(value));
         removals += usize::from(other.role == Role::Remove(value) && other.is_completed);
@@ -77,7 +78,8 @@ fn of_removal<'c>(value: &Value, earlier: impl Iterator<Item = Earlier<'c>>) -> 
 
 /// Compares a read of a grow-only counter with the lower and upper bounds that real-time order implies.
 fn of_total<'c>(total: i64, earlier: impl Iterator<Item = Earlier<'c>>) -> Option<Anomaly> {
-    let (mut certain, mut possible) = (0, 0);
+    let mut certain = 0;
+    let mut possible = 0;
     for other in earlier {
         let (Role::Add(amount) | Role::AddAndTotal(amount, _)) = other.role else { continue };
         let amount = i128::from(u64::try_from(amount).ok()?);

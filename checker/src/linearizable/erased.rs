@@ -192,7 +192,8 @@ impl<'m> Operations<'m> {
         model: &'m M,
         intervals: impl IntoIterator<Item = Interval<M::Call>>,
     ) -> Operations<'m> {
-        let (mut without_calls, mut calls) = (Vec::new(), Vec::new());
+        let mut without_calls = Vec::new();
+        let mut calls = Vec::new();
         for interval in intervals {
             without_calls.push(interval.with(()));
             calls.push(interval.call);

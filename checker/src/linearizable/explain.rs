@@ -166,7 +166,7 @@ pub(super) fn blame_failed_write(
     let mut all = Operations::on(model);
     all.extend(operations).ok()?;
     let first_attempt = all.intervals.len();
-    all.extend(&Vec::from_iter(failed.iter().map(|operation| operation.without_completion()))).ok()?;
+    all.extend(&failed.iter().map(|operation| operation.without_completion()).collect::<Vec<_>>()).ok()?;
     let (model, intervals) = all.erased();
     let blocked = intervals.iter().position(|interval| interval.operation == evidence.operation)? as u32;
     let is_unwritten =

@@ -32,7 +32,8 @@ pub(super) fn further(
     meter: &Meter<'_>,
 ) -> Vec<NonLinearizable> {
     let (model, intervals) = operations.erased();
-    let (mut found, mut seen) = (Vec::new(), BTreeSet::from([first.anomaly]));
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::from([first.anomaly]);
     let mut wrong = BTreeSet::from([first.operation]);
     let writes = Writes::of(&model, &intervals);
     for (position, interval) in (0..).zip(&intervals).filter(|(_, interval)| interval.completed.is_some()) {
@@ -72,7 +73,9 @@ pub(super) fn further(
         blocked = rest.intervals[impasse.blocked as usize].operation;
         if wrong.insert(blocked) {
             let evidence = explained(&rest, key, impasse, meter);
-            found.extend(seen.insert(evidence.anomaly).then_some(evidence));
+            if seen.insert(evidence.anomaly) {
+                found.push(evidence);
+            }
         }
     }
     found.extend(totals_out_of_bounds(operations, key, &mut seen, meter));
@@ -88,7 +91,8 @@ fn totals_out_of_bounds(
     meter: &Meter<'_>,
 ) -> Vec<NonLinearizable> {
     let (model, intervals) = operations.erased();
-    let (mut found, mut searches) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut searches = 0;
     let totals = (0..).zip(&intervals).filter(|(_, it)| matches!(model.role(&it.call), Some(Role::Total(_))));
     for (position, read) in totals.take(WORK_LIMIT / intervals.len().max(1)) {
         if searches == SEARCHES || meter.check_time().is_err() {
@@ -104,7 +108,9 @@ fn totals_out_of_bounds(
             answer(&rest, Algorithm::Auto, meter, Turn::of(STEPS)).outcome
         {
             let evidence = explained(&rest, key, impasse, meter);
-            found.extend(seen.insert(evidence.anomaly).then_some(evidence));
+            if seen.insert(evidence.anomaly) {
+                found.push(evidence);
+            }
         }
     }
     found

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn only_a_linearization_passes() {
-        let (write, read) = (|n| RegisterCall::Write(Value::Int(n)), |n| RegisterCall::Read(Value::Int(n)));
+        let write = |n| RegisterCall::Write(Value::Int(n));
+        let read = |n| RegisterCall::Read(Value::Int(n));
         let calls =
             [(write(1), 0, Some(1)), (write(2), 2, Some(5)), (read(1), 3, Some(6)), (write(3), 4, None)];
         let interval = |(operation, (call, invoked_at, completed)): (u64, (_, u64, Option<u64>))| Interval {

@@ -104,7 +104,8 @@ impl Prefix<'_> {
     /// Returns the counterexample that consists of the blocked operation, the write of the value that it found, and a write that it missed.
     /// The position of the latter comes second.
     pub fn of_bad_read(&self, bad_read: &BadRead<'_>) -> (Minimal, Option<u32>) {
-        let (model, latest) = (self.model, bad_read.overwriters.first().copied());
+        let model = self.model;
+        let latest = bad_read.overwriters.first().copied();
         let minimal = |start, others: [Option<u32>; 2]| {
             let positions = others.into_iter().flatten().chain([self.ending.blocked]).collect();
             (Minimal { start, positions, is_minimal: true }, others[1])
@@ -137,7 +138,7 @@ impl Prefix<'_> {
         if model.class().is_some()
             && self.order.is_some()
             && !bad_read.is_absence()
-            && let Ok(reduced) = by_rules(self, &Vec::from_iter(source.into_iter().chain(latest)))
+            && let Ok(reduced) = by_rules(self, &source.into_iter().chain(latest).collect::<Vec<_>>())
             && reduced.positions.len() <= SMALL
         {
             return (reduced, latest);

@@ -52,7 +52,8 @@ fn split<'m>(model: &'m dyn AnyModel, operations: Vec<Operation>) -> Result<Vec<
     for operation in operations {
         let key = model.partition(&operation);
         let index = *index_of.entry(key).or_insert_with_key(|key| {
-            let (operations, touching) = (Operations::on(model), Vec::new());
+            let operations = Operations::on(model);
+            let touching = Vec::new();
             parts.push(Part { key: key.clone(), operations, number: 0, touching });
             parts.len() - 1
         });
@@ -110,9 +111,9 @@ pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckV
         ("partitions", total.into()),
         ("partitions-not-checked", not_checked.into()),
     ];
-    let not_checked = Vec::from_iter((not_checked > 0).then(|| {
+    let not_checked: Vec<_> = (not_checked > 0).then(|| {
         format!("{not_checked} of the keys, because checking stops at the first violation (to continue: labrys check --all RUN_OR_FILE)")
-    }));
+    }).into_iter().collect();
     let verdict = CheckVerdict::new(Linearizable::NAME, validity, reason, numbers);
     CheckVerdict { partitions, not_checked, ..verdict }
 }

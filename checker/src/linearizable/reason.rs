@@ -105,7 +105,8 @@ impl<'r> Replayed<'r> {
     /// Says which write the blocked operation missed, if it missed one. `anomaly` is the one that its role implies.
     pub fn reason(&self, anomaly: Option<Anomaly>) -> Option<Reason> {
         let Prefix { model, ending, meter, .. } = *self.prefix;
-        let (call, end) = (self.prefix.call(ending.blocked), self.states.last()?);
+        let call = self.prefix.call(ending.blocked);
+        let end = self.states.last()?;
         // An element that was delivered twice, or a lock that was granted twice, is better explained by the model.
         let is_about_writes = matches!(model.class(), None | Some(Class::Register { .. } | Class::Set));
         if !is_about_writes || model.step(end, call).is_some() {
@@ -119,13 +120,15 @@ impl<'r> Replayed<'r> {
     /// Returns why the model refuses the blocked operation after the others. The whole history may never have been in that state.
     pub fn refusal(&self) -> Option<String> {
         let Prefix { model, ending, .. } = *self.prefix;
-        let (call, end) = (self.prefix.call(ending.blocked), self.states.last()?);
+        let call = self.prefix.call(ending.blocked);
+        let end = self.states.last()?;
         model.step(end, call).is_none().then(|| model.refusal(end, call))
     }
 
     fn of_missed(&self, missed: &Missed, anomaly: Option<Anomaly>) -> Reason {
         let Prefix { model, intervals, ending, .. } = *self.prefix;
-        let (blocked, change) = (&intervals[ending.blocked as usize], self.order[missed.rank]);
+        let blocked = &intervals[ending.blocked as usize];
+        let change = self.order[missed.rank];
         let precedes = |position: u32| {
             intervals[position as usize].completed.is_some_and(|completed| completed.at < blocked.invoked_at)
         };
@@ -231,7 +234,8 @@ pub(super) fn of_bad_read(
     let is_set = model.class() == Some(Class::Set);
     let key = key_of(prefix, bad_read);
     let id = |position: u32| format!("#{}", intervals[position as usize].operation);
-    let (observer, seen) = (id(ending.blocked), seen(bad_read, is_set));
+    let observer = id(ending.blocked);
+    let seen = seen(bad_read, is_set);
     if let Some(missed) = missed
         && bad_read.is_absence()
         && anomaly != Anomaly::ImpossibleCas
@@ -255,7 +259,8 @@ pub(super) fn of_bad_read(
     });
     // The first possible value is that of the latest write. The others come from writes that the counterexample does not have.
     let has_latest = !is_set && missed.is_some() && missed == bad_read.overwriters.first().copied();
-    let (mut instead, mut only) = (String::new(), String::new());
+    let mut instead = String::new();
+    let mut only = String::new();
     if has_latest && let [latest, others @ ..] = &bad_read.possible[..] {
         let latest = brief(&latest.to_string());
         instead = format!(" instead of {latest}");

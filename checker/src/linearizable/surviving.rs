@@ -55,7 +55,9 @@ pub(crate) fn cuts<C>(intervals: &[Interval<C>], ending: &Ending, order: &[u32])
     let mut cuts = Vec::new();
     for window in WINDOWS {
         let Some(first) = behind.len().checked_sub(window) else {
-            cuts.extend(cuts.is_empty().then_some(Cut { at: 0, from: None }));
+            if cuts.is_empty() {
+                cuts.push(Cut { at: 0, from: None });
+            }
             continue;
         };
         let (_, &mut from, _) = behind.select_nth_unstable(first);
@@ -107,7 +109,8 @@ pub(crate) fn configuration<'i>(
     pending: &[&Interval<Call>],
     pace: &mut Pace<'_>,
 ) -> Result<Configuration, Exhausted> {
-    let (mut linearized, mut crashed) = (Vec::new(), Vec::new());
+    let mut linearized = Vec::new();
+    let mut crashed = Vec::new();
     for interval in placed {
         match interval.completed {
             None => crashed.push(interval.operation),
@@ -150,7 +153,8 @@ impl<'i> Window<'i> {
             let end = interval.completed.map(|completed| (completed.at, completed.index));
             end.is_some_and(|end| cut.from.is_none_or(|from| end >= from))
         };
-        let (mut intervals, mut done) = (Vec::new(), Vec::new());
+        let mut intervals = Vec::new();
+        let mut done = Vec::new();
         for (interval, is_placed) in whole.iter().zip(is_placed) {
             if is_placed && completes_here(interval) {
                 done.push(intervals.len() as u32);
@@ -207,7 +211,9 @@ impl<'i> Window<'i> {
         let counted = vec![true; problem.groups.len()];
         let mut search =
             Breadth::<W>::resumed(&model, problem, &counted, goal, compiled, meter).with_width(WIDTH);
-        let (available, used, path) = ([0; W], CrashSets::EMPTY, Paths::ROOT);
+        let available = [0; W];
+        let used = CrashSets::EMPTY;
+        let path = Paths::ROOT;
         let start = frontier::Configuration { done: known, available, state, used, path };
         search.begin(vec![start], known, CrashSets::new());
         match search.run(STEPS, &mut Account::open(meter)) {

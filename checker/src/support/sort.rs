@@ -40,7 +40,8 @@ mod tests {
             let items: Vec<(u64, u64, usize)> = (0..length)
                 .map(|position| (rng.random_range(0..6), rng.random_range(0..3), position))
                 .collect();
-            let (mut sorted, mut expected) = (items.clone(), items);
+            let mut sorted = items.clone();
+            let mut expected = items;
             sort_by_numbers(&mut sorted, |&(first, second, _)| (first, second));
             expected.sort_by_key(|&(first, second, _)| (first, second));
             assert_eq!(sorted, expected);

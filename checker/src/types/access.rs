@@ -71,7 +71,8 @@ impl Effect<'_> {
 /// Combines the accesses of the steps of one atomic call. Drops what later steps found in keys that earlier ones had changed, and
 /// changes of single keys that later steps overwrote. O(n × changes).
 pub(crate) fn in_sequence<'c>(steps: impl Iterator<Item = Access<'c>>) -> Vec<Access<'c>> {
-    let (mut observations, mut changes): (Vec<Access<'c>>, Vec<Access<'c>>) = (Vec::new(), Vec::new());
+    let mut observations: Vec<Access<'c>> = Vec::new();
+    let mut changes: Vec<Access<'c>> = Vec::new();
     for access in steps {
         if access.effect.is_change() {
             changes.retain(|earlier| !matches!(earlier.keys, Keys::One(key) if access.keys.contains(key)));

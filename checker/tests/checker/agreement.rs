@@ -96,7 +96,8 @@ type Moment = (u64, bool, u64);
 /// operations before that prefix's last completion, and a longest one if a search found it. And it gives the correct reason why
 /// each remaining operation does not help.
 fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLinearizable, context: &str) {
-    let (key, is_searched) = (partition.key.as_i64().unwrap(), partition.algorithm != "register");
+    let key = partition.key.as_i64().unwrap();
+    let is_searched = partition.algorithm != "register";
     let (_, indices) = history_of(ops);
     let of_key: Vec<usize> = (0..ops.len()).filter(|&position| ops[position].key == key).collect();
     let invoked = |p: usize| -> Moment { (ops[p].invoked, false, indices[p].0) };
@@ -114,7 +115,8 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
         });
         timed.collect()
     };
-    let (with_end, before_end) = (prefix(&|moment| moment <= end), prefix(&|moment| moment < end));
+    let with_end = prefix(&|moment| moment <= end);
+    let before_end = prefix(&|moment| moment < end);
     assert!(!brute_force::is_linearizable(&with_end, 0), "{context}: the prefix is linearizable: {ops:#?}");
     assert!(
         brute_force::is_linearizable(&before_end, 0),
@@ -206,7 +208,8 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
 #[test]
 fn the_search_agrees_with_brute_force_on_random_small_histories() {
     let histories = histories(HISTORIES);
-    let (mut valid, mut invalid) = (0_u64, 0_u64);
+    let mut valid = 0_u64;
+    let mut invalid = 0_u64;
     for number in 0..histories {
         let seed = Seed(0x1abe5).fork_index(number);
         let algorithms = [Algorithm::Auto, ALGORITHMS[number as usize % ALGORITHMS.len()]];
@@ -225,7 +228,8 @@ fn the_search_agrees_with_brute_force_on_random_small_histories() {
 #[test]
 fn unique_values_are_decided_in_polynomial_time_except_for_some_failed_comparisons() {
     let histories = histories(HISTORIES / 5 * 4);
-    let (mut invalid, mut searched) = (0_u64, 0_u64);
+    let mut invalid = 0_u64;
+    let mut searched = 0_u64;
     for number in 0..histories {
         let seed = Seed(0x0c1).fork_index(number);
         let mut rng = seed.rng();

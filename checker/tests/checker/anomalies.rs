@@ -11,7 +11,8 @@ fn reason(model: &str, operations: &str) -> String {
             panic!("{operation}")
         };
         for (kind, value) in [(EventKind::Invoke, argument), (EventKind::Ok, result)] {
-            let (index, value) = (events.len() as u64, serde_json::from_str::<Value>(value).unwrap());
+            let index = events.len() as u64;
+            let value = serde_json::from_str::<Value>(value).unwrap();
             events.push(Event::new(index, index, Process::Client(0), kind, f, value));
         }
     }

@@ -44,10 +44,8 @@ fn the_time_limit_is_measured_by_the_injected_clock() {
     let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
     let verdict = linearizable_within(Budget::unlimited().with_time_limit(&clock, Duration::from_millis(50)));
     assert_eq!(verdict.validity, Validity::Unknown);
-    let (begin, end) = (
-        "Key 0: the time limit of 50ms ran out after linearizing ",
-        " of 261 completed operations; up to 261 were concurrent and 0 crashed",
-    );
+    let begin = "Key 0: the time limit of 50ms ran out after linearizing ";
+    let end = " of 261 completed operations; up to 261 were concurrent and 0 crashed";
     assert!(verdict.reason.starts_with(begin) && verdict.reason.ends_with(end), "{}", verdict.reason);
     assert_eq!(readings.into_inner(), 51, "the clock is not read again once it reaches 50 ms");
 }
@@ -105,8 +103,8 @@ fn a_violation_that_another_initial_value_may_explain_is_unknown() {
 
 #[test]
 fn an_invalid_partition_outweighs_an_undecided_one() {
-    let (hard_events, bad_read) =
-        (hard(), Op { key: 1, call: Call::Read(9), invoked: 0, completed: Some(1) });
+    let hard_events = hard();
+    let bad_read = Op { key: 1, call: Call::Read(9), invoked: 0, completed: Some(1) };
     let (bad, _) = history_of(&[bad_read]);
     let mut events: Vec<_> = bad.events().iter().chain(hard_events.events()).cloned().collect();
     for (index, event) in events.iter_mut().enumerate() {
@@ -237,7 +235,8 @@ fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
     ops.push(Op { key: 0, call: Call::Read(7), invoked: 10_001, completed: Some(10_003) });
     let (history, indices) = history_of(&ops);
     let shortest = indices[3_000].1.unwrap();
-    let (mut longer, mut exact) = (0, 0);
+    let mut longer = 0;
+    let mut exact = 0;
     for limit in 1..60 {
         // The clock advances on each read.
         let readings = AtomicU64::new(0);

@@ -14,7 +14,8 @@ pub fn history(text: &str) -> History {
         let parts = |text: &str| {
             read_value(&format!("[{text} nil nil nil]")).unwrap().as_sequence().unwrap().to_vec()
         };
-        let (call, result) = (parts(call), parts(result));
+        let call = parts(call);
+        let result = parts(result);
         let fields = |map: &Value| match map {
             Value::Map(entries) => {
                 entries.iter().map(|(name, value)| (name.as_text().unwrap().into(), value.clone())).collect()

@@ -172,8 +172,8 @@ fn a_function_must_not_stop_working_on_one_key() {
 #[test]
 fn some_fault_must_take_effect_while_an_operation_is_in_flight() {
     let run = || Run::default().requested(1, false).ok("write", (100, 200)).ended();
-    let (missed, idle) =
-        ("no fault overlapped a client operation (1 applied)", "no fault took effect (1 applied)");
+    let missed = "no fault overlapped a client operation (1 applied)";
+    let idle = "no fault took effect (1 applied)";
     for (span, effects, expected) in [
         ((10, 99), [true; 2], missed),
         ((10, 100), [true; 2], ""),

@@ -291,7 +291,8 @@ fn a_lease_may_come_from_a_grant_that_timed_out_but_not_from_another_key() {
 fn random_history(rng: &mut Rng, lifetime_per_mille: u64, longer_ms: u64) -> Vec<Op> {
     let mut moments: Vec<u64> = (0..rng.random_range(3..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
-    let (mut expires_ms, mut is_put) = (0, false);
+    let mut expires_ms = 0;
+    let mut is_put = false;
     let mut ops: Vec<Op> = Vec::new();
     for (position, at_ms) in moments.into_iter().enumerate() {
         let is_alive = at_ms < expires_ms;
@@ -350,7 +351,8 @@ fn is_too_early(ops: &[Op]) -> bool {
 
 #[test]
 fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_store_is_valid() {
-    let (mut valid, mut invalid) = (0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
     for number in 0..3000 {
         let mut rng = Seed(0x1ea5e).fork_index(number).rng();
         let is_correct = number % 3 == 0;

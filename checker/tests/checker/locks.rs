@@ -100,7 +100,8 @@ fn the_evidence_names_both_acquisitions_and_fenced_register_adds_the_checker() {
 fn random_history(rng: &mut Rng, lifetime_per_mille: u64) -> Vec<Op> {
     let mut moments: Vec<u64> = (0..rng.random_range(2..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
-    let (mut free_ms, mut token) = (0_u64, 0_i64);
+    let mut free_ms = 0_u64;
+    let mut token = 0_i64;
     let mut ops: Vec<Op> = Vec::new();
     for (process, at_ms) in (0..).zip(moments) {
         let from_ms = at_ms - rng.random_range(0..=at_ms.min(100));
@@ -134,7 +135,8 @@ fn is_held_twice(ops: &[Op]) -> bool {
 
 #[test]
 fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_lock_is_valid() {
-    let (mut valid, mut invalid) = (0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
     for number in 0..3000 {
         let mut rng = Seed(0x10c5).fork_index(number).rng();
         let is_correct = number % 3 == 0;

@@ -48,7 +48,8 @@ fn is_linearizable(ops: &[Op]) -> bool {
 
 #[test]
 fn operations_removed_by_the_rules_of_a_register_never_make_a_valid_history_invalid() {
-    let (mut removals, mut writes) = (0_u64, 0_u64);
+    let mut removals = 0_u64;
+    let mut writes = 0_u64;
     for number in 0..histories(HISTORIES) {
         let ops = small_history(Seed(0x3e1).fork_index(number), number % 2 == 0);
         if !is_linearizable(&ops) {
@@ -133,7 +134,8 @@ fn assert_minimal(ops: &[Op], evidence: &NonLinearizable, minimal: &MinimalHisto
 
 #[test]
 fn minimal_counterexamples_are_confirmed_by_brute_force_and_nothing_can_be_left_out_of_them() {
-    let (mut found, mut smaller) = (0_u64, 0_u64);
+    let mut found = 0_u64;
+    let mut smaller = 0_u64;
     for number in 0..histories(HISTORIES) {
         let ops = small_history(Seed(0x3e2).fork_index(number), true);
         let Some(evidence) = evidence_on(&ops) else { continue };
@@ -147,7 +149,8 @@ fn minimal_counterexamples_are_confirmed_by_brute_force_and_nothing_can_be_left_
 
 /// Returns correct consecutive operations on three values, some of which time out, and then a read of another value.
 fn sequence_with_timeouts(rng: &mut labrys_seed::Rng) -> Vec<Op> {
-    let (mut ops, mut state) = (Vec::new(), 0);
+    let mut ops = Vec::new();
+    let mut state = 0;
     for step in 0..rng.random_range(8..40) {
         let value = rng.random_range(1..=3);
         let call = [Call::Read(state), Call::Write(value), Call::Cas(state, value)][rng.random_range(0..3)];
@@ -184,16 +187,18 @@ fn violations_with_timeouts() -> impl Iterator<Item = (Vec<Op>, NonLinearizable)
 
 #[test]
 fn no_timeout_stands_in_for_the_acknowledged_write_right_before_a_result() {
-    let (mut with_timeouts, mut missing) = (0, Vec::new());
+    let mut with_timeouts = 0;
+    let mut missing = Vec::new();
     for (ops, evidence) in violations_with_timeouts() {
         let minimal = evidence.minimal.as_ref().expect("a counterexample");
         let indices = history_of(&ops).1;
         let op = |index: u64| ops[indices.iter().position(|it| it.0 == index).unwrap()];
-        let shown = Vec::from_iter(minimal.operations.iter().map(|it| op(it.operation)));
+        let shown: Vec<_> = minimal.operations.iter().map(|it| op(it.operation)).collect();
         let precedes = |a: &Op, b: &Op| a.completed.is_some_and(|at| at < b.invoked);
         with_timeouts += u64::from(shown.iter().any(|op| op.completed.is_none()));
         for pair in minimal.linearization.windows(2) {
-            let (source, observer) = (op(pair[0].operation), op(pair[1].operation));
+            let source = op(pair[0].operation);
+            let observer = op(pair[1].operation);
             let (Call::Read(value) | Call::Cas(value, _)) = observer.call else { continue };
             // Anything in between could show that the write had been overwritten.
             let is_last = |write: &Op| {
@@ -231,7 +236,7 @@ fn assert_names_only_what_is_shown(evidence: &NonLinearizable) {
     };
     let minimal = evidence.minimal.as_ref().expect("a counterexample");
     let labels = minimal.operations.iter().map(|op| format!("#{} {}", op.operation, op.description));
-    let shown = Vec::from_iter(labels.chain(minimal.start.clone()).flat_map(|label| numbers(&label)));
+    let shown: Vec<_> = labels.chain(minimal.start.clone()).flat_map(|label| numbers(&label)).collect();
     let text = format!("{} {}", evidence.headline, evidence.what);
     assert!(numbers(&text).iter().all(|number| shown.contains(number)), "{text}: {minimal:#?}");
 }

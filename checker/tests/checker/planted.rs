@@ -29,7 +29,8 @@ const KEYS: [&str; 2] = ["\"a\"", "\"b\""];
 
 impl Store {
     fn write(&mut self, key: usize) {
-        let (name, version) = (KEYS[key], self.values[key].len());
+        let name = KEYS[key];
+        let version = self.values[key].len();
         let value = 100 + self.operations.len() as u64;
         self.operations.push(match (self.style, self.values[key].last()) {
             (Style::Cas, Some(old)) => format!("cas {name} [{old} {value}]"),

@@ -14,7 +14,8 @@ fn check(spec: &CheckSpec, text: &str) -> Result<Validity, String> {
         for (kind, value) in
             [(EventKind::Invoke, argument), (EventKind::Ok, result.first().unwrap_or(argument))]
         {
-            let (index, process) = (events.len() as u64, Process::Client(process.unsigned_abs()));
+            let index = events.len() as u64;
+            let process = Process::Client(process.unsigned_abs());
             let mut event = Event::new(index, index, process, kind, f.as_name().unwrap(), value.clone());
             event.key = (!key.is_nil()).then(|| key.clone());
             events.push(event);

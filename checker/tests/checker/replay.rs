@@ -74,7 +74,8 @@ fn a_false_hint_gives_unknown_with_a_bug_report() {
         (FalseHint::WritesArePure, Algorithm::BreadthFirst, stale),
     ] {
         let model = || WronglyHinted(Register::new(Value::Int(0)), hint);
-        let (history, context) = (mini::history(text), Context { algorithm, ..Context::default() });
+        let history = mini::history(text);
+        let context = Context { algorithm, ..Context::default() };
         let operations = history.operations();
         let verdict = Linearizable::new(model()).check_operations(&operations, &context).unwrap();
         assert_eq!(verdict.validity, Validity::Unknown, "{hint:?}, {algorithm:?}: {verdict:#?}");

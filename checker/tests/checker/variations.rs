@@ -179,7 +179,8 @@ fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
 
 #[test]
 fn joined_logs_have_the_verdict_of_the_history_or_are_refused() {
-    let (mut read, mut refused) = (0, 0);
+    let mut read = 0;
+    let mut refused = 0;
     for number in 0..histories(2_000) {
         let seed = Seed(0x10_6f).fork_index(number);
         let (mut events, is_valid) = recorded(&mut seed.rng());

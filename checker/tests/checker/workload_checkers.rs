@@ -38,7 +38,8 @@ fn parse(text: &str) -> Vec<Op> {
             None => (EventKind::Ok, read_value(result.trim()).expect("EDN")),
         };
         let process = words[0].parse().expect("a process");
-        let (invoked, completed) = (2 * number, 2 * number + 1);
+        let invoked = 2 * number;
+        let completed = 2 * number + 1;
         Op { process, f: words[1].to_owned(), argument, kind, result, invoked, completed }
     };
     (0..).zip(text.lines().map(str::trim).filter(|line| !line.is_empty())).map(operation).collect()
@@ -97,10 +98,8 @@ fn a_wrong_total_names_the_recent_transfers_of_the_missing_amount() {
             .reason
     };
     let wrong = "Wrong total: the sum of all balances was 95 instead of 100. It was still correct in #2.";
-    let (five, two) = (
-        "1 transfer {:from 0, :to 1, :amount 5} → fail\n",
-        "1 transfer {:from 0, :to 1, :amount 2} → fail\n",
-    );
+    let five = "1 transfer {:from 0, :to 1, :amount 5} → fail\n";
+    let two = "1 transfer {:from 0, :to 1, :amount 2} → fail\n";
     assert_eq!(
         reason(&format!("{two}{five}")),
         format!("{wrong} The difference matches transfer #6 (5 from 0 to 1, failed).")

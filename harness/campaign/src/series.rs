@@ -91,7 +91,8 @@ impl Series {
     /// Calls `run` for each seed on `jobs` threads, and returns the results in seed order.
     pub fn execute(&self, jobs: u64, run: impl Fn(u64) -> RunResult + Sync) -> Vec<RunResult> {
         let started = Instant::now();
-        let (stopped, errors) = (AtomicBool::new(false), AtomicU64::new(0));
+        let stopped = AtomicBool::new(false);
+        let errors = AtomicU64::new(0);
         let may_start = |_: &u64| {
             let in_budget = self.budget.is_none_or(|budget| started.elapsed() < budget);
             in_budget && !stopped.load(Ordering::Relaxed) && interrupt::received().is_none()

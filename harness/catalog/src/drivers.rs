@@ -36,7 +36,8 @@ pub(crate) fn install(description: &Description) -> Result<(), String> {
     if marker.exists() {
         return Ok(());
     }
-    let (directory, packages) = (environment.to_string_lossy(), &description.python_packages);
+    let directory = environment.to_string_lossy();
+    let packages = &description.python_packages;
     super::run(&["python3", "-m", "venv", &directory].map(str::to_owned))?;
     let pip = [&format!("{directory}/bin/pip"), "install", "--quiet", "--"].map(str::to_owned);
     super::run(&[&pip[..], packages].concat())?;

@@ -180,7 +180,8 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
             return fail(Value::keyword("unsupported-operation"));
         };
         let key = op.key.as_ref().map_or_else(String::new, Value::to_string);
-        let (is_read, mut is_sent) = (parsed == RegisterOp::Read, false);
+        let is_read = parsed == RegisterOp::Read;
+        let mut is_sent = false;
         let response = tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
         let error = match response {
             Ok(Ok(Response::Done(value))) => {

@@ -30,7 +30,8 @@ pub fn write(
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             file => file?,
         };
-        let (mut header, metadata) = (tar::Header::new_gnu(), file.metadata()?);
+        let mut header = tar::Header::new_gnu();
+        let metadata = file.metadata()?;
         header.set_metadata(&metadata);
         // Pad or truncate the contents to the size in the header, in case the file changes while it is read.
         let contents = file.chain(io::repeat(0)).take(metadata.len());
@@ -57,7 +58,8 @@ impl Extractor<'_> {
         ensure!(bytes.ends_with(&[0; 1024]), "the archive is truncated");
         for entry in tar::Archive::new(bytes).entries()? {
             let entry = entry?;
-            let (kind, name) = (entry.header().entry_type(), entry.path()?.into_owned());
+            let kind = entry.header().entry_type();
+            let name = entry.path()?.into_owned();
             if kind.is_file() || kind.is_gnu_sparse() {
                 let is_executable = entry.header().mode().is_ok_and(|mode| mode & 0o100 != 0);
                 let path = self.write(&name, entry)?;

@@ -117,7 +117,7 @@ fn has_only_output(out: &Path) -> bool {
 /// Returns the outermost directories of output that contain `run`, lie beside it or its parent, or lie right in one of `projects`. All paths
 /// are canonical.
 pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
-    let mut found = BTreeSet::from_iter(run.ancestors().filter(|it| is_output(it)).map(Path::to_owned));
+    let mut found: BTreeSet<_> = run.ancestors().filter(|it| is_output(it)).map(Path::to_owned).collect();
     for parent in run.ancestors().skip(1).take(2).chain(projects.iter().copied()) {
         if !found.iter().any(|outer| parent.starts_with(outer)) {
             for directory in subdirectories(parent) {
@@ -129,7 +129,7 @@ pub fn near(run: &Path, projects: &[&Path]) -> Vec<PathBuf> {
             }
         }
     }
-    let mut found = Vec::from_iter(found);
+    let mut found: Vec<_> = found.into_iter().collect();
     found.dedup_by(|inner, outer| inner.starts_with(outer));
     found
 }

@@ -212,7 +212,8 @@ impl RunDirectory {
         {
             return String::new();
         }
-        let (d, t) = (date, time);
+        let d = date;
+        let t = time;
         format!("{}-{}-{}T{}:{}:{}Z", &d[..4], &d[4..6], &d[6..], &t[..2], &t[2..4], &t[4..])
     }
 

@@ -374,7 +374,8 @@ mod tests {
         )
         .expect("valid");
         let [first, second] = &inventory.machines[..] else { panic!("{inventory:?}") };
-        let (first, second) = (inventory.login(first), inventory.login(second));
+        let first = inventory.login(first);
+        let second = inventory.login(second);
         assert_eq!((first.user.as_deref(), first.port, first.sudo), (Some("all"), None, true));
         assert_eq!((first.target.as_str(), second.target.as_str()), ("10.0.0.1", "second"));
         assert_eq!((second.user.as_deref(), second.port, second.sudo), (Some("one"), Some(2222), false));

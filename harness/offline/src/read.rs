@@ -38,7 +38,8 @@ pub fn memory_limit_bytes(spec: &CheckSpec) -> usize {
 pub fn read(found: &Found, spec: &CheckSpec) -> Result<ReadReport> {
     let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
     let (sender, receiver) = mpsc::channel();
-    let (paths, files) = (&found.names, found.files.clone());
+    let paths = &found.names;
+    let files = found.files.clone();
     // The parsers recurse, and are tested with the 8 MiB stack of a main thread.
     std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
         let _ = sender.send(

@@ -52,9 +52,11 @@ pub fn of_reader(error: &ReadError, input: &Input<'_>, found: &Found, spec: &Che
         }
         ReadError::UnknownFields { location, fields } => {
             message += "\nIf only a name differs, add e.g. --field t0=start, or --ignore-field trace. Other codes, nesting, or \"\" for null need a filter.";
-            let models = BTreeSet::from_iter(
-                fields.iter().filter_map(|path| path.rsplit('.').next()).flat_map(models_with_field),
-            );
+            let models: BTreeSet<_> = fields
+                .iter()
+                .filter_map(|path| path.rsplit('.').next())
+                .flat_map(models_with_field)
+                .collect();
             if !models.is_empty() {
                 message += &format!(
                     "\nSome are checked with --model {} (docs/models.md).",
@@ -152,7 +154,7 @@ fn record_at(text: &[u8], outline: &Outline) -> Option<String> {
     }
     let record = serde_json::Deserializer::from_slice(text).into_iter::<&RawValue>().next()?.ok()?.get();
     let is_wrapper = matches!(outline.layout, Layout::Array(_)) && record.len() == text.trim_ascii().len();
-    (!is_wrapper).then(|| Vec::from_iter(record.lines().map(str::trim)).join(" "))
+    (!is_wrapper).then(|| record.lines().map(str::trim).collect::<Vec<_>>().join(" "))
 }
 
 fn skeleton(outline: &Outline) -> String {

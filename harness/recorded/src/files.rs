@@ -15,6 +15,7 @@ pub fn write_file(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> 
 
 /// Returns `path` relative to the working directory, if it is below it.
 pub fn from_here(path: impl AsRef<Path>) -> String {
-    let (here, path) = (std::env::current_dir().unwrap_or_default(), path.as_ref());
+    let here = std::env::current_dir().unwrap_or_default();
+    let path = path.as_ref();
     path.strip_prefix(here).unwrap_or(path).display().to_string()
 }

@@ -129,8 +129,8 @@ impl RunResult {
         let is_invalid = verdict.validity == Validity::Invalid;
         let undecided =
             verdict.checks.iter().filter(|check| is_invalid && check.validity == Validity::Unknown);
-        let gaps =
-            Vec::from_iter(verdict.coverage.iter().flat_map(|it| &it.gaps).filter(|gap| gap.is_decisive()));
+        let gaps: Vec<_> =
+            verdict.coverage.iter().flat_map(|it| &it.gaps).filter(|gap| gap.is_decisive()).collect();
         let objections = verdict.checks.iter().filter(|check| check.validity != Validity::Valid).count();
         RunResult {
             has_missed_operations: objections == 1

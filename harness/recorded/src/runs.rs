@@ -210,7 +210,8 @@ pub(crate) fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
         .sort_by_file_name();
     let read = |entry: walkdir::DirEntry| {
         entry.path().extension().filter(|extension| *extension == "log" && entry.file_type().is_file())?;
-        let (mut file, mut bytes) = (fs::File::open(entry.path()).ok()?, Vec::new());
+        let mut file = fs::File::open(entry.path()).ok()?;
+        let mut bytes = Vec::new();
         file.seek(SeekFrom::Start(entry.metadata().ok()?.len().saturating_sub(LOG_BYTES))).ok()?;
         file.take(LOG_BYTES).read_to_end(&mut bytes).ok().filter(|length| *length > 0)?;
         Some(NodeLog {

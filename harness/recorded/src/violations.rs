@@ -25,7 +25,7 @@ pub fn of_run(config: &TestConfig, directory: &RunDirectory) -> Vec<ViolationSum
         searched_texts.extend(node_logs(directory).into_iter().map(|log| log.text));
     }
     let violations_without_clock_steps = read_json::<Vec<Verdict>>(&directory.steady_verdicts())
-        .map(|all| Vec::from_iter(all.iter().flat_map(of_verdict)));
+        .map(|all| all.iter().flat_map(of_verdict).collect::<Vec<_>>());
     let own_path = format!("{}/", std::path::absolute(directory.path()).unwrap_or_default().display());
     let moved_path = format!(
         "{MOVED_OUT}/{}/{}/",

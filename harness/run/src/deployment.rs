@@ -85,8 +85,8 @@ impl Deployment {
     /// Makes the machines of nodes that have started ready for faults. Blocks.
     pub fn prepare_machines(&mut self) -> Result<()> {
         let Some(machines) = &self.testbed.machines else { return Ok(()) };
-        let ports =
-            Vec::from_iter((0..self.testbed.hosts.len()).map(|node| self.cluster.daemon_spec(node).port));
+        let ports: Vec<_> =
+            (0..self.testbed.hosts.len()).map(|node| self.cluster.daemon_spec(node).port).collect();
         self.networks = machines.networks(&ports)?;
 
         Ok(())

@@ -289,10 +289,9 @@ pub fn missing_families(system: &System, testbed: TestbedKind) -> Vec<Family> {
     let needs_libfaketime = !testbed.capabilities().has_virtual_time
         && description.faults.contains(&Family::Clock)
         && description.clock_arguments.is_none();
-    missing.extend(
-        (needs_libfaketime && (testbed != TestbedKind::Netns || find_libfaketime().is_err()))
-            .then_some(Family::Clock),
-    );
+    if needs_libfaketime && (testbed != TestbedKind::Netns || find_libfaketime().is_err()) {
+        missing.push(Family::Clock);
+    }
     missing
 }
 
@@ -329,7 +328,8 @@ mod tests {
 
     #[test]
     fn without_namespaces_dependent_probes_are_not_tested() {
-        let (why, fix) = ("forbidden".to_owned(), "allow it".to_owned());
+        let why = "forbidden".to_owned();
+        let fix = "allow it".to_owned();
         let error = anyhow::Error::new(NoNamespaces { errno: Errno::EPERM, why, fix });
         let text = "summary = 'x'\nport = 1\nclient = ['x']\nstart = ['x']";
         let description = Description::parse(text, Path::new("x.toml")).expect("a description");

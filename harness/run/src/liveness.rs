@@ -32,7 +32,8 @@ pub(crate) async fn liveness(
     config: &TestConfig,
     stop: &Stop,
 ) -> Result<Option<Observation>> {
-    let (cut, targets_leader) = (config.inbound_cut, config.inbound_cut == InboundCut::Leader);
+    let cut = config.inbound_cut;
+    let targets_leader = config.inbound_cut == InboundCut::Leader;
     // The cached node status may predate the recovery, by seconds on a busy machine.
     let node = wait(cluster, config.recovery_timeout, |signals| {
         let leader = newest_leader(signals)?;
@@ -57,8 +58,11 @@ pub(crate) async fn liveness(
     }
 
     let stable = config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES);
-    let (within, begin) = (config.recovery_timeout.saturating_add(stable), Instant::now());
-    let (mut term, mut watched, mut polled) = (0, Duration::ZERO, begin);
+    let within = config.recovery_timeout.saturating_add(stable);
+    let begin = Instant::now();
+    let mut term = 0;
+    let mut watched = Duration::ZERO;
+    let mut polled = begin;
     let leader = wait(cluster, within, |signals| {
         // While this process stalls it sees no elections, so that time does not count.
         watched += std::mem::replace(&mut polled, Instant::now()).elapsed().min(MAX_POLL_GAP);
@@ -90,7 +94,8 @@ pub(crate) async fn liveness(
 /// Asks the cluster to remove the node, and returns whether it did so in time. Repeats the request, because while another fault is
 /// active, the nemesis waits only briefly for a membership change to complete.
 fn remove(faults: &FaultDriver, target: Target, within: Duration, stop: &Stop) -> Result<bool> {
-    let (removal, begin) = (Fault::Membership { target, change: MembershipChange::Remove }, Instant::now());
+    let removal = Fault::Membership { target, change: MembershipChange::Remove };
+    let begin = Instant::now();
     while begin.elapsed() < within && !stop.is_requested() {
         let seen = faults.apply_unscheduled(&removal)?.evidence.details;
         if !seen.iter().any(|seen| matches!(seen.effect, Effect::MembershipPending { .. })) {

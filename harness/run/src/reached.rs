@@ -32,7 +32,8 @@ struct Line {
 pub(crate) fn record(config: &TestConfig, states: BTreeMap<String, u64>, statements: BTreeSet<u64>) {
     let statements = if states.is_empty() { statements } else { BTreeSet::new() };
     let line = Line { system: config.system.clone(), seed: config.seed.0, states, statements };
-    let (path, text) = (config.out.join(FILE), serde_json::to_string(&line).unwrap_or_default() + "\n");
+    let path = config.out.join(FILE);
+    let text = serde_json::to_string(&line).unwrap_or_default() + "\n";
     let file = File::options().create(true).append(true).open(&path);
     if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
         tracing::warn!("{}: {error}; the states that this run reached will not be reported", path.display());

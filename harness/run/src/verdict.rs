@@ -96,7 +96,8 @@ mod tests {
         let mut events = Vec::new();
         for kind in [EventKind::Invoke, EventKind::Ok] {
             for (process, steps) in (0..).zip(transactions) {
-                let (index, steps) = (events.len() as u64, read_value(steps).expect("EDN"));
+                let index = events.len() as u64;
+                let steps = read_value(steps).expect("EDN");
                 events.push(Event::new(index, index, Process::Client(process), kind, "txn", steps));
             }
         }

@@ -51,7 +51,8 @@ impl Disks {
     ) -> Result<Disks, HostError> {
         let mut disks = Disks { nodes: Vec::new() };
         for (host, directory) in nodes {
-            let (command, mount) = (command_file(&directory), mount_point(&directory));
+            let command = command_file(&directory);
+            let mount = mount_point(&directory);
             if let Err(error) = start_disk(&*host, program, &command, (&mount, kind), Timeouts::default()) {
                 disks.stop();
                 return Err(error);

@@ -98,7 +98,8 @@ fn finish(running: Running) -> Result<()> {
     let Running { child, arguments, script } = running;
     let output = child.wait_with_output().context(CANNOT_RUN)?;
     let detail = String::from_utf8_lossy(&output.stderr);
-    let (detail, status) = (detail.trim(), output.status);
+    let detail = detail.trim();
+    let status = output.status;
     ensure!(status.success(), "`ip {arguments}` failed: {detail} ({status}); its commands were:\n{script}");
     Ok(())
 }

@@ -348,7 +348,7 @@ impl LocalHost {
         let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
         let tables = String::from_utf8_lossy(&["tcp", "tcp6"].map(read).concat()).into_owned();
         let listeners = tables.lines().filter_map(Socket::parse).filter(|socket| socket.listens_on(port));
-        let listeners = Vec::from_iter(listeners.map(|socket| socket.inode));
+        let listeners: Vec<_> = listeners.map(|socket| socket.inode).collect();
         let mut processes = std::iter::once(daemon).chain(self.other_processes(daemon));
         processes.any(|process| match process::socket_inodes(process.pid) {
             Ok(sockets) => sockets.iter().any(|socket| listeners.contains(socket)),
@@ -580,7 +580,8 @@ impl Host for LocalHost {
     fn read_file_from(&self, path: &Path, offset: u64) -> Result<Vec<u8>, HostError> {
         use std::io::{Read as _, Seek as _, SeekFrom};
         let read = || {
-            let (mut file, mut content) = (std::fs::File::open(path)?, Vec::new());
+            let mut file = std::fs::File::open(path)?;
+            let mut content = Vec::new();
             file.seek(SeekFrom::Start(offset))?;
             file.read_to_end(&mut content).map(|_| content)
         };

@@ -207,7 +207,8 @@ mod tests {
     #[test]
     fn node_numbers_start_at_one_and_match_addresses() {
         let nodes = nodes_of(&crate::numbered_names(3), Path::new("/tmp/run/nodes")).unwrap();
-        let (name, directory) = ("n3".to_owned(), "/tmp/run/nodes/n3".into());
+        let name = "n3".to_owned();
+        let directory = "/tmp/run/nodes/n3".into();
         assert_eq!(nodes.len(), 3);
         assert_eq!(nodes[2], TestbedNode { name, address: [10, 0, 0, 3].into(), directory });
     }

@@ -26,7 +26,7 @@ pub(crate) fn in_parallel<I: Send, T: Send>(
     work: impl Fn(I) -> T + Sync,
 ) -> Vec<T> {
     std::thread::scope(|threads| {
-        let working = Vec::from_iter(items.into_iter().map(|item| threads.spawn(|| work(item))));
+        let working: Vec<_> = items.into_iter().map(|item| threads.spawn(|| work(item))).collect();
         working
             .into_iter()
             .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))

@@ -21,7 +21,7 @@ pub(crate) struct Socket {
 
 impl Socket {
     pub fn parse(line: &str) -> Option<Socket> {
-        let words = Vec::from_iter(line.split_ascii_whitespace());
+        let words: Vec<_> = line.split_ascii_whitespace().collect();
         let port = |field: usize| u16::from_str_radix(words.get(field)?.split_once(':')?.1, 16).ok();
         Some(Socket { port: port(1)?, remote_port: port(2)?, inode: words.get(9)?.parse().ok()? })
     }
@@ -131,7 +131,7 @@ fn listeners(network: &[i32], port: u16) -> Vec<i32> {
     if sockets.is_empty() {
         return Vec::new();
     }
-    let wanted = BTreeSet::from_iter(sockets.iter().map(|socket| socket.inode));
+    let wanted: BTreeSet<_> = sockets.iter().map(|socket| socket.inode).collect();
     network.iter().copied().filter(|pid| *pid != 1 && !inodes(&[*pid]).is_disjoint(&wanted)).collect()
 }
 
@@ -182,17 +182,19 @@ pub(crate) fn bypasses(host: &dyn Host, port: u16, pids: &[i32]) -> bool {
 pub(crate) fn network_of(host: &dyn Host, port: u16) -> SharedNetwork {
     let pids = host.serving_processes(port);
     let networks = by_network(&[&pids[..], &[this_process()]].concat());
-    let addresses = BTreeSet::from_iter(networks.iter().flat_map(|network| addresses(network[0])));
+    let addresses: BTreeSet<_> = networks.iter().flat_map(|network| addresses(network[0])).collect();
     let publications = if networks.len() > 1 { Publication::all(host) } else { Vec::new() };
     let ports = |protocol| {
         let inner = listening_ports(&pids, protocol);
         let own = publications.iter().filter(|it| {
             addresses.contains(&it.container) && it.inner_port.is_some_and(|port| inner.contains(&port))
         });
-        BTreeSet::from_iter(own.filter_map(|it| it.outer_port).chain(inner.iter().copied()))
+        own.filter_map(|it| it.outer_port).chain(inner.iter().copied()).collect::<BTreeSet<_>>()
     };
     let mut tcp_ports = ports("tcp");
-    tcp_ports.extend((port != 0).then_some(port));
+    if port != 0 {
+        tcp_ports.insert(port);
+    }
     SharedNetwork { tcp_ports, udp_ports: ports("udp"), addresses, ..SharedNetwork::default() }
 }
 

@@ -6,7 +6,8 @@ use crate::Value;
 #[inline]
 pub(super) fn is_word(byte: u8) -> bool {
     const TABLE: [bool; 256] = {
-        let (mut table, mut byte) = ([true; 256], 0);
+        let mut table = [true; 256];
+        let mut byte = 0;
         while byte < 128 {
             table[byte as usize] = !is_delimiter(byte);
             byte += 1;
@@ -47,7 +48,8 @@ pub(super) const fn is_blank(byte: u8) -> bool {
 /// is a fast path: if it returns `None`, the caller falls back to [`atom`].
 #[inline]
 pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
-    let (mut number, mut length) = (0, 0);
+    let mut number = 0;
+    let mut length = 0;
     for digit in text.iter().take(18).take_while(|byte| byte.is_ascii_digit()) {
         number = 10 * number + i64::from(digit - b'0');
         length += 1;

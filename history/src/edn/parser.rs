@@ -146,7 +146,8 @@ impl<'a> Parser<'a> {
 
     /// Parses a string.
     pub(super) fn string(&mut self) -> Parsed<Text> {
-        let (text, start) = (self.text, self.offset + 1);
+        let text = self.text;
+        let start = self.offset + 1;
         let mut position = start;
         let mut unescaped = String::new();
         loop {
@@ -187,7 +188,8 @@ impl<'a> Parser<'a> {
 
     #[inline]
     fn word(&mut self) -> &'a str {
-        let (text, start) = (self.text, self.offset);
+        let text = self.text;
+        let start = self.offset;
         let rest = &text.as_bytes()[start..];
         let length = rest.iter().position(|byte| !atom::is_word(*byte)).unwrap_or(rest.len());
         self.offset += length;

@@ -54,8 +54,8 @@ fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut table = ReaderBuilder::new().delimiter(separator).trim(Trim::Headers).from_reader(text);
     let header = table.headers().map_err(|error| diagnostic(&error, start))?.clone();
     check_quotes(&header, separator, start)?;
-    let (mut interpreter, mut row) =
-        (Interpreter::new(Format::Csv, reader.options, reader.used), StringRecord::new());
+    let mut interpreter = Interpreter::new(Format::Csv, reader.options, reader.used);
+    let mut row = StringRecord::new();
     let mut has_integers = vec![None; header.len()];
     while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
         let offset = start + row.position().map_or(0, |position| position.byte() as usize);
@@ -166,7 +166,8 @@ fn is_lossy_decimal(word: &str) -> bool {
 /// Quotes the lossy decimals in JSON, so that they mean the same there as in a cell of their own.
 fn with_exact_decimals(cell: &str) -> String {
     let is_delimiter = |c: char| c.is_whitespace() || ",:[]{}()\"".contains(c);
-    let (mut exact, mut is_in_string) = (String::with_capacity(cell.len()), false);
+    let mut exact = String::with_capacity(cell.len());
+    let mut is_in_string = false;
     for piece in cell.split_inclusive(is_delimiter) {
         let word = piece.trim_end_matches(is_delimiter);
         if !is_in_string && is_lossy_decimal(word) {

@@ -17,7 +17,8 @@ pub(super) static SPEC: FormatSpec = FormatSpec {
 };
 
 fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
-    let (options, used) = (reader.options, reader.used);
+    let options = reader.options;
+    let used = reader.used;
     let interpreter = || Interpreter::new(Format::Json, options, used);
     let record = |objects: &mut Objects<'a>, interpreter: &mut Interpreter<'a>| {
         objects.parse(|json| json.deserialize_map(&mut *interpreter))

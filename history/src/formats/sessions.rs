@@ -76,7 +76,9 @@ fn unexpected(offset: usize, expected: &str, line: &str) -> Diagnostic {
 }
 
 fn read_awdit(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
-    let (mut transactions, mut session, mut is_open) = (Vec::<Transaction>::new(), 0, false);
+    let mut transactions = Vec::<Transaction>::new();
+    let mut session = 0;
+    let mut is_open = false;
     for (offset, line) in lines(reader)? {
         let is_separator = |c: char| line.len() >= 3 && line.chars().all(|other| other == c);
         if is_separator('-') || is_separator('=') {

@@ -89,8 +89,15 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
         let wrong = |expected: &str, found: &Value| -> A::Error {
             de::Error::custom(format!("expected {expected}, found {found}"))
         };
-        let (mut index, mut time_ns, mut event_process, mut kind, mut f) = (None, None, None, None, None);
-        let (mut key, mut value, mut error, mut extra) = (None, None, None, Vec::new());
+        let mut index = None;
+        let mut time_ns = None;
+        let mut event_process = None;
+        let mut kind = None;
+        let mut f = None;
+        let mut key = None;
+        let mut value = None;
+        let mut error = None;
+        let mut extra = Vec::new();
         while let Some(Name(name)) = map.next_key()? {
             match &*name {
                 "index" => fill(&mut index, "index", map.next_value::<u64>()?)?,

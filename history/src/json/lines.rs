@@ -31,7 +31,7 @@ pub(crate) fn events(text: &[u8], offset: usize) -> impl Iterator<Item = Line> {
         parts.push((start, end));
         start = end;
     }
-    let batches = Vec::from_iter(parts.chunks(PARTS_AT_A_TIME).map(<[_]>::to_vec));
+    let batches: Vec<_> = parts.chunks(PARTS_AT_A_TIME).map(<[_]>::to_vec).collect();
     batches
         .into_iter()
         .flat_map(|parts| read_parts(parts, |(start, end)| events_between(text, start, end)))
@@ -40,7 +40,9 @@ pub(crate) fn events(text: &[u8], offset: usize) -> impl Iterator<Item = Line> {
 
 /// Parses the lines from `start` to `end`, up to the first bad one.
 fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
-    let (names, mut events, mut offset) = (Names::default(), Vec::new(), start);
+    let names = Names::default();
+    let mut events = Vec::new();
+    let mut offset = start;
     while offset < end {
         let line_end = memchr(b'\n', &text[offset..end]).map_or(end, |length| offset + length);
         let line = &text[offset..line_end];

@@ -11,7 +11,9 @@ const EXACT_LENGTH: usize = 15;
 /// exactly. Line numbers do not change. O(n).
 #[must_use]
 pub fn with_exact_numbers(json: &[u8]) -> Cow<'_, [u8]> {
-    let (mut rewritten, mut copied, mut at) = (Vec::new(), 0, 0);
+    let mut rewritten = Vec::new();
+    let mut copied = 0;
+    let mut at = 0;
     while let Some(&byte) = json.get(at) {
         let start = at;
         at += 1;

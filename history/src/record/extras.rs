@@ -93,7 +93,8 @@ impl Interpreter<'_> {
     }
 
     fn binding_of_extra(&mut self, name: &str, value: &Value, event: &Event, has_processes: bool) -> Binding {
-        let (binding, is_mapped) = (self.binding(name), self.options.fields.contains_key(name));
+        let binding = self.binding(name);
+        let is_mapped = self.options.fields.contains_key(name);
         let is_meaningful = match binding {
             Binding::Standard(field) => match field.role {
                 Role::Start | Role::End | Role::Duration => false,

@@ -28,7 +28,7 @@ pub(crate) fn arrange(raw: &mut RawEvents, files: &[usize], source: &mut Source)
         });
         separate_clients(records.collect(), files, source);
     }
-    let mut order = Vec::from_iter(0..pairs.len());
+    let mut order: Vec<_> = (0..pairs.len()).collect();
     order.sort_by_key(|&position| {
         let [invocation, completion] = &pairs[position];
         (invocation.time_ns, busy_until_ns(invocation, completion), completion.time_ns)

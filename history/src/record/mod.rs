@@ -176,7 +176,8 @@ impl<'a> Interpreter<'a> {
         self.mark_used(name);
         let options = self.options;
         let is_inside = |path: &String| path.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
-        let (mapped, default) = (options.fields.get(name), self.default_name(name));
+        let mapped = options.fields.get(name);
+        let default = self.default_name(name);
         let binding = match Field::named(mapped.map_or(default, String::as_str)) {
             _ if options.ignore_fields.contains(name) => Binding::Ignored,
             _ if options.fields.keys().chain(&options.ignore_fields).any(is_inside) => Binding::Nested,
@@ -203,7 +204,8 @@ impl<'de> Visitor<'de> for &mut Interpreter<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let (mut record, mut all_added) = (Record::default(), Ok(()));
+        let mut record = Record::default();
+        let mut all_added = Ok(());
         while let Some(Name(name)) = map.next_key()? {
             let name = without_colon(&name);
             let added = match self.binding(name) {
@@ -235,8 +237,8 @@ impl Record {
     fn keep_metadata(&mut self) {
         let name_in = |role| self.get(role).and_then(Value::as_name);
         let is_fault = name_in(Role::Process) == Some(Process::NEMESIS);
-        let (kind, f) =
-            (name_in(Role::Type).and_then(EventKind::named), name_in(Role::F).unwrap_or_default().to_owned());
+        let kind = name_in(Role::Type).and_then(EventKind::named);
+        let f = name_in(Role::F).unwrap_or_default().to_owned();
         let lacks_error = kind == Some(EventKind::Fail) && !self.has(Role::Error);
         self.extra.extend(self.unknown.extract_if(.., |(name, value)| {
             is_fault

@@ -38,7 +38,8 @@ impl Record {
         let error = self
             .take(Role::Error)
             .filter(|error| !is_unset(error) && options.outcome(error) != Some(Outcome::Ok));
-        let (ok, is_unknown) = (self.take_flag(Role::Ok)?, self.take_flag(Role::Unknown)? == Some(true));
+        let ok = self.take_flag(Role::Ok)?;
+        let is_unknown = self.take_flag(Role::Unknown)? == Some(true);
         let of_status = meaning(&status);
         let says_ok = ok == Some(true) || kind == Some(Outcome::Ok) || of_status == Some(Outcome::Ok);
         let denies = |it: &Value| {

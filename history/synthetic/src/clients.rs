@@ -88,7 +88,8 @@ impl Clients {
             }
             self.invoked += 1;
             let call = Call { function, key, outcome: PlannedOutcome::Completes, number: self.invoked };
-            let (invoked_ns, completed_ns) = (self.tick(0), self.tick(0));
+            let invoked_ns = self.tick(0);
+            let completed_ns = self.tick(0);
             self.writer.invoke(invoked_ns, 0, &call);
             let response = object.take_effect(&call);
             self.writer.complete(completed_ns, 0, &call, Some(response));

@@ -113,7 +113,8 @@ fn a_process_may_invoke_again_after_info() {
 
 #[test]
 fn only_a_last_line_that_is_not_valid_json_counts_as_torn() {
-    let (first, torn) = (invoke(0, 0, 0), &invoke(1, 0, 1)[..40]);
+    let first = invoke(0, 0, 0);
+    let torn = &invoke(1, 0, 1)[..40];
     // A power failure can leave blocks of zeros.
     for (last, column) in [(torn.to_owned(), 41), (format!("{torn}\n\n"), 41), ("\0".repeat(4096), 1)] {
         let report = read(&(first.clone() + &last)).expect("a torn last line is only a warning");

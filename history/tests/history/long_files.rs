@@ -16,7 +16,8 @@ fn line_of_error(text: &str, format: Format) -> u64 {
 
 /// Returns a Porcupine operation with `inside` in its metadata.
 fn operation(number: u64, inside: &str) -> String {
-    let (call, end) = (10 * number, 10 * number + 5);
+    let call = 10 * number;
+    let end = 10 * number + 5;
     format!(
         r#"{{"ClientId":3,"Metadata":[{inside}],"Input":{{"f":"write","value":{number}}},"Call":{call},"Output":{{}},"Return":{end}}}"#
     )

@@ -106,7 +106,8 @@ fn times_keep_their_order_and_length_in_any_unit() {
 
 #[test]
 fn compressed_files_are_read_to_their_end_or_refused() {
-    let (first, second) = ("process,type,f,value\n3,invoke,write,1\n", "3,ok,write,1\n");
+    let first = "process,type,f,value\n3,invoke,write,1\n";
+    let second = "3,ok,write,1\n";
     let expected = read(&format!("{first}{second}")).history;
     let gzip = |text: &str| {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());

@@ -83,7 +83,8 @@ fn external_corpus_has_equal_histories_in_json_and_edn() {
     for name in ["elle-cli/elle/rw-register", "elle-cli/jepsen/set_full"] {
         let of =
             |extension: &str| read(&directory().join(format!("{name}.{extension}"))).history.into_events();
-        let (json, edn) = (of("json"), of("edn"));
+        let json = of("json");
+        let edn = of("edn");
         assert_eq!(json.len(), edn.len(), "{name}");
         for (json, edn) in json.iter().zip(&edn) {
             assert_eq!((json.kind, &json.process, &json.f), (edn.kind, &edn.process, &edn.f), "{name}");

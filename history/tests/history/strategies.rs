@@ -143,7 +143,8 @@ pub fn history(max_events: usize) -> impl Strategy<Value = History> {
 fn events(steps: Vec<GeneratedEvent>) -> Vec<Event> {
     let mut numbers = [0_u64, 1, 2, 3, 4];
     let mut open: [Option<Event>; 5] = Default::default();
-    let (mut index, mut time_ns) = (0, 0);
+    let mut index = 0;
+    let mut time_ns = 0;
     let mut events = Vec::new();
     for (thread, time_passes_ns, skip, kind, mut event) in steps {
         time_ns += u64::from(time_passes_ns);

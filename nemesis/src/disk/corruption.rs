@@ -116,7 +116,8 @@ pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Res
 }
 
 fn flip_bit(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
-    let (offset, bit) = (rng.random_range(0..length), rng.random_range(0..8));
+    let offset = rng.random_range(0..length);
+    let bit = rng.random_range(0..8);
     let original = volume.read(ino, offset, 1)?;
     let replacement = original.iter().map(|byte| byte ^ (1 << bit)).collect();
     Ok(vec![CorruptedRange { ino, offset, original, replacement }])
@@ -178,9 +179,11 @@ fn swap_sectors(
         return Ok(Vec::new());
     }
     for _ in 0..MAX_ATTEMPTS {
-        let (one, other) = (rng.random_range(0..sectors), rng.random_range(0..sectors));
+        let one = rng.random_range(0..sectors);
+        let other = rng.random_range(0..sectors);
         let mut read = |sector: u64| volume.read(ino, sector * SECTOR_BYTES, SECTOR_BYTES as usize);
-        let (first, second) = (read(one)?, read(other)?);
+        let first = read(one)?;
+        let second = read(other)?;
         if first != second {
             let piece = |sector, original: &Vec<u8>, replacement: &Vec<u8>| CorruptedRange {
                 ino,

@@ -93,7 +93,8 @@ struct FileInfo {
 impl Ext4 {
     /// Creates an image next to the command file, populates it from `directory`, and mounts it there.
     pub fn mount(command_file: &Path, directory: &Path) -> io::Result<Ext4> {
-        let (directory, image) = (directory.to_owned(), image_file(command_file));
+        let directory = directory.to_owned();
+        let image = image_file(command_file);
         let mut disk = Ext4 { directory, image, is_mounted: false, power: Power::On };
         let mounted = disk.create_image();
         if mounted.is_err() {
@@ -105,7 +106,8 @@ impl Ext4 {
 
     fn create_image(&mut self) -> io::Result<()> {
         File::create(&self.image)?.set_len(IMAGE_BYTES)?;
-        let (image, directory) = (self.image.to_string_lossy(), self.directory.to_string_lossy());
+        let image = self.image.to_string_lossy();
+        let directory = self.directory.to_string_lossy();
         run("mkfs.ext4", &[&MKFS_ARGUMENTS[..], &[&directory, &image]].concat())?;
         self.remount()?;
         // Some programs refuse a data directory that contains `lost+found`.
@@ -166,7 +168,8 @@ impl Ext4 {
             unmounted.ok_or_else(|| io::Error::other(busy()))?;
             self.is_mounted = false;
         }
-        let (image, directory) = (self.image.to_string_lossy(), self.directory.to_string_lossy());
+        let image = self.image.to_string_lossy();
+        let directory = self.directory.to_string_lossy();
         let mut last_error = None;
         let mounted = TIMEOUTS.wait_for(|| {
             last_error = run("mount", &["-t", "ext4", "-o", OPTIONS, "--", &image, &directory]).err();

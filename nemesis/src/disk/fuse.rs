@@ -61,7 +61,8 @@ impl Fuse {
         let mut volume = Volume::open(&underneath, &store_directory(command_file))?;
         volume.is_journaled = is_journaled;
         let append = |path| OpenOptions::new().create(true).append(true).open(path);
-        let (errors, points) = (append(errors_file(command_file))?, append(points_file(command_file))?);
+        let errors = append(errors_file(command_file))?;
+        let points = append(points_file(command_file))?;
         let points = Points::new(points, command_file.with_file_name(labrys_host::DAEMON_FILE));
         let disk = Arc::new(Shared::new(Disk::new(volume, ActiveFaults::new(errors), points), time));
 
@@ -79,7 +80,8 @@ impl Fuse {
         let session = std::thread::spawn(|| session.run());
         // This also waits until the session has started its threads.
         let file_system = fs::metadata(directory)?.dev();
-        let (directory, mapped_at) = (directory.to_owned(), Duration::ZERO);
+        let directory = directory.to_owned();
+        let mapped_at = Duration::ZERO;
         let fuse = Fuse { disk, session, notifier, directory, file_system, mapped_at, _opened: opened };
         if !fuse.disk.time.is_virtual() {
             fuse.serve_syncs(&syncs_socket(command_file))?;
@@ -89,7 +91,8 @@ impl Fuse {
     }
 
     fn serve_syncs(&self, socket: &Path) -> io::Result<()> {
-        let (disk, notifier) = (Arc::clone(&self.disk), self.notifier.clone());
+        let disk = Arc::clone(&self.disk);
+        let notifier = self.notifier.clone();
         syncs::serve(socket, self.file_system, Arc::new(move |thread| sync_all(&disk, &notifier, thread)))
     }
 
@@ -228,7 +231,8 @@ impl Disk {
                 .map(|pieces| {
                     let Some(first) = pieces.first() else { return DiskOutcome::NothingToCorrupt };
                     let bytes = pieces.iter().map(|piece| piece.original.len() as u64).sum();
-                    let (file, offset) = (self.volume.name(first.ino), first.offset);
+                    let file = self.volume.name(first.ino);
+                    let offset = first.offset;
                     changed.extend(pieces.iter().map(|piece| piece.ino));
                     self.corrupted.insert(fault_id, pieces);
                     DiskOutcome::Corrupted { file, offset, bytes }

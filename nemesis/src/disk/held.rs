@@ -60,7 +60,8 @@ impl HeldPages {
         let Some(pages) = self.files.get(&ino) else { return };
         let end = offset + bytes.len() as u64;
         for (start, page) in pages.range(page_offsets(&(offset..end))) {
-            let (from, to) = (offset.max(*start), end.min(start + PAGE_BYTES));
+            let from = offset.max(*start);
+            let to = end.min(start + PAGE_BYTES);
             let relative = |base: u64| (from - base) as usize..(to - base) as usize;
             bytes[relative(offset)].copy_from_slice(&page[relative(*start)]);
         }

@@ -180,7 +180,8 @@ impl Filesystem for Mounted {
         _: bool,
         reply: ReplyAttr,
     ) {
-        let (thread, ino) = (request.pid(), ino.0);
+        let thread = request.pid();
+        let ino = ino.0;
         let resize =
             |size| self.0.at_point(thread, ("truncate", ino, None), |disk| disk.resize(thread, ino, size));
         let resized = size.map_or(Ok(()), resize);
@@ -355,7 +356,8 @@ impl Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let (thread, ino) = (request.pid(), ino.0);
+        let thread = request.pid();
+        let ino = ino.0;
         if source.contains(WriteFlags::FUSE_WRITE_CACHE) {
             let mut disk = self.0.lock();
             // Mapped pages are lost with the power. The kernel would report an error to the next program that syncs the file.
@@ -418,7 +420,8 @@ impl Filesystem for Mounted {
         is_data_only: bool,
         reply: ReplyEmpty,
     ) {
-        let (thread, ino) = (request.pid(), ino.0);
+        let thread = request.pid();
+        let ino = ino.0;
         if is_data_only && let Some(addresses) = syncs::msync_addresses(thread) {
             let shared = Arc::clone(&self.0);
             std::thread::spawn(move || {

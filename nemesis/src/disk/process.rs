@@ -45,7 +45,8 @@ pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
     let first: Option<DiskCommand> = read_command(command_file)?;
     let first = first.ok_or_else(|| FileError::new(command_file, "the file is missing"))?;
     let mut disk = mount(command_file, &first).map_err(|error| FileError::new(&first.directory, error))?;
-    let (real, is_supervised) = (this_process(), first.is_supervised);
+    let real = this_process();
+    let is_supervised = first.is_supervised;
     let process = if is_supervised { ProcessIdentity { start_ticks: 0, ..real } } else { real };
     let mut response = DiskResponse { process: Some(process), ..DiskResponse::default() };
     let mut next = Some(first);

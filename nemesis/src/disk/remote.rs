@@ -175,8 +175,10 @@ impl DiskClient<'_> {
 
     /// Unmounts the disk regardless of the state of its process, leaving the visible content in the directory. Idempotent.
     pub fn detach(&self, directory: &Path) -> Result<(), HostError> {
-        let (mount_point, image) = (directory.to_string_lossy(), image_file(&self.command_file));
-        let (image, script) = (image.to_string_lossy(), UNPACK_IMAGE);
+        let mount_point = directory.to_string_lossy();
+        let image = image_file(&self.command_file);
+        let image = image.to_string_lossy();
+        let script = UNPACK_IMAGE;
         let unpacked =
             self.host.run_within(UNPACK_TIMEOUT, "sh", &["-c", script, "sh", &mount_point, &image]);
         unpacked.map_err(|error| match error {
@@ -189,7 +191,8 @@ impl DiskClient<'_> {
         })?;
         let script = "grep -q ' labrys-disk ' /proc/self/mountinfo || exit 0; cut -d' ' -f5 /proc/self/mountinfo | while read -r m; do [ \"$(printf '%b' \"$m\")\" = \"$1\" ] && umount -l -- \"$1\"; done; exit 0";
         self.host.run("sh", &["-c", script, "sh", &directory.to_string_lossy()])?;
-        let (store, socket) = (store_directory(&self.command_file), syncs_socket(&self.command_file));
+        let store = store_directory(&self.command_file);
+        let socket = syncs_socket(&self.command_file);
         self.host.run("rm", &["-rf", "--", &store.to_string_lossy(), &socket.to_string_lossy()])?;
         Ok(())
     }

@@ -83,7 +83,8 @@ pub(super) fn serve(socket: &Path, device: u64, sync_all: Arc<SyncAll>) -> io::R
 
 #[allow(unsafe_code, reason = "a received descriptor is a raw one")]
 fn receive_listener(connection: UnixStream) -> io::Result<OwnedFd> {
-    let (mut byte, mut space) = ([0], nix::cmsg_space!(RawFd));
+    let mut byte = [0];
+    let mut space = nix::cmsg_space!(RawFd);
     let mut data = [IoSliceMut::new(&mut byte)];
     let message =
         recvmsg::<()>(connection.as_raw_fd(), &mut data, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)?;
@@ -128,7 +129,8 @@ pub(super) fn msync_addresses(thread: u32) -> Option<Range<u64>> {
         let call = fs::read_to_string(format!("/proc/{thread}/syscall")).ok()?;
         if !call.starts_with("running") {
             let mut words = call.strip_prefix(&format!("{} ", libc::SYS_msync))?.split(' ').map(hexadecimal);
-            let (address, length) = (words.next()??, words.next()??);
+            let address = words.next()??;
+            let length = words.next()??;
             return Some(address..address.saturating_add(length));
         }
         std::thread::yield_now();
@@ -143,8 +145,11 @@ pub(super) fn mapped_range(thread: u32, ino: Ino, addresses: &Range<u64>) -> Opt
     let part = |line: &str| {
         let [mapped, _, offset, _, inode] = line.split(' ').take(5).collect::<Vec<_>>().try_into().ok()?;
         let (start, end) = mapped.split_once('-')?;
-        let (start, end, offset) = (hexadecimal(start)?, hexadecimal(end)?, hexadecimal(offset)?);
-        let (from, to) = (addresses.start.max(start), addresses.end.min(end));
+        let start = hexadecimal(start)?;
+        let end = hexadecimal(end)?;
+        let offset = hexadecimal(offset)?;
+        let from = addresses.start.max(start);
+        let to = addresses.end.min(end);
         (inode.parse() == Ok(ino) && from < to).then(|| offset + (from - start)..offset + (to - start))
     };
     let cover = |one: Range<u64>, other: Range<u64>| one.start.min(other.start)..one.end.max(other.end);

@@ -126,7 +126,8 @@ pub(super) fn new_volume(fill: impl FnOnce(&Path)) -> (tempfile::TempDir, Volume
 }
 
 pub(super) fn create_file(volume: &mut Volume, directory: Ino, name: &str) -> Ino {
-    let (uid, gid) = (nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw());
+    let uid = nix::unistd::geteuid().as_raw();
+    let gid = nix::unistd::getegid().as_raw();
     let new = NewNode { mode: nix::libc::S_IFREG | 0o644, device: 0, target: Path::new(""), uid, gid };
     volume.create(directory, Some(OsStr::new(name)), new).unwrap()
 }
@@ -197,7 +198,8 @@ impl Fixture {
                     return;
                 }
                 let Some((_, file)) = self.find(*from) else { return };
-                let (old, new) = (name(*from), name(*to));
+                let old = name(*from);
+                let new = name(*to);
                 let source = (self.directories[from.0], OsStr::new(&old));
                 self.volume
                     .rename(source, (self.directories[to.0], OsStr::new(&new)), Existing::Replace)

@@ -233,7 +233,8 @@ impl Tree {
         let (parent, _) = self.metadata(directory)?;
         let inherited = parent.mode() & S_ISGID;
         let gid = if inherited == 0 { new.gid } else { parent.gid() };
-        let (path, mut mode) = (self.stored(self.last + 1), new.mode);
+        let path = self.stored(self.last + 1);
+        let mut mode = new.mode;
         match mode & S_IFMT {
             S_IFDIR => {
                 fs::create_dir(&path)?;
@@ -243,7 +244,9 @@ impl Tree {
             format => mknod(&path, SFlag::from_bits_truncate(format), Mode::S_IRUSR, new.device.into())?,
         }
         let ino = self.add(mode);
-        let (mode, uid, gid) = (Some(mode), Some(new.uid), Some(gid));
+        let mode = Some(mode);
+        let uid = Some(new.uid);
+        let gid = Some(gid);
         self.set_attributes(ino, Attributes { mode, uid, gid, accessed: None, modified: None })?;
         Ok(ino)
     }
@@ -258,7 +261,8 @@ impl Tree {
         }
         for Update { directory, name, after, .. } in updates {
             let Some(ino) = *after else { continue };
-            let (stored, path) = (self.stored(ino), self.path(*directory)?.join(name));
+            let stored = self.stored(ino);
+            let path = self.path(*directory)?.join(name);
             if self.is_directory(ino) { fs::rename(stored, path) } else { fs::hard_link(stored, path) }?;
             self.add_name(*directory, name, ino)?;
         }

@@ -62,7 +62,8 @@ impl Overwrite {
 
     /// Removes and returns the part from `at` on.
     fn split_off(&mut self, at: u64) -> Overwrite {
-        let (at, end) = (at.clamp(self.offset, self.end()), self.end());
+        let at = at.clamp(self.offset, self.end());
+        let end = self.end();
         self.length = at - self.offset;
         let old = self.old.split_off(self.old.len().min(self.length as usize));
         Overwrite { offset: at, length: end - at, old, ..*self }
@@ -165,7 +166,8 @@ impl Unsynced {
         if data.is_empty() {
             return Ok(());
         }
-        let (length, end) = (file.metadata()?.len(), offset + data.len() as u64);
+        let length = file.metadata()?.len();
+        let end = offset + data.len() as u64;
         let overwrite = self.save(file, offset..end, length)?;
         file.write_all_at(data, offset)?;
         self.push(Some(vec![overwrite]), length, length.max(end));
@@ -200,7 +202,9 @@ impl Unsynced {
 
     /// Returns the records for erasing a range, which skip its holes; `None` if they would exceed [`MAX_BYTES`].
     fn save_data(&self, file: &File, range: Range<u64>, length: u64) -> io::Result<Option<Vec<Overwrite>>> {
-        let (mut overwrites, mut at, mut bytes) = (Vec::new(), range.start, 0);
+        let mut overwrites = Vec::new();
+        let mut at = range.start;
+        let mut bytes = 0;
         while at < range.end {
             let start = match seek(file, SeekFrom::Data(at)) {
                 Ok(start) if start < range.end => start,

@@ -40,7 +40,7 @@ impl Injector for Links {
         if !in_firewall(node, &rules).are_installed()? {
             return Err("not all of its rules are active".into());
         }
-        for link in BTreeSet::from_iter(rules.iter().map(|rule| &rule.link)) {
+        for link in rules.iter().map(|rule| &rule.link).collect::<BTreeSet<_>>() {
             node.record_on(&link.to, Effect::LinkAffected { from: link.from.clone() });
         }
         if shared_network(node.run, node.name).is_some() {

@@ -163,7 +163,8 @@ fn is_wiped(node: &Node<'_>) -> bool {
 /// Restores or discards the copy. Restoring it kills the daemon. A daemon that is still alive is resumed, unless a pause keeps it
 /// stopped.
 fn finish_stale_restart(node: &Node<'_>) -> StepResult {
-    let (paths, host) = (data_paths(node)?, node.host);
+    let paths = data_paths(node)?;
+    let host = node.host;
     if exists(host, &paths.image) {
         if node.run.is_undone_early(node.fault_id()) {
             record_no_old_data(node, "the fault ended early");
@@ -234,7 +235,8 @@ impl DataPaths {
     /// point. The copy is kept, so this is idempotent.
     fn restore(&self, node: &Node<'_>) -> StepResult {
         let host = node.host;
-        let ((_, bytes), (_, old_bytes)) = (measure(host, &self.data)?, measure(host, &self.restoring)?);
+        let (_, bytes) = measure(host, &self.data)?;
+        let (_, old_bytes) = measure(host, &self.restoring)?;
         let within = copy_timeout(bytes.saturating_add(old_bytes));
         let differs = differ(host, within, &self.restoring, &self.data)?;
         empty(host, &self.data)?;

@@ -45,9 +45,13 @@ fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
 /// Returns the nodes on which a fault's steps run.
 pub(super) fn nodes_of<'a>(run: &'a RunState, fault: &'a Fault<Nodes>) -> Vec<&'a str> {
     match fault {
-        Fault::Partition(cut) => Vec::from_iter(BTreeSet::from_iter(
-            cut.links.iter().map(|link| traffic::filtering_host(run, link)),
-        )),
+        Fault::Partition(cut) => cut
+            .links
+            .iter()
+            .map(|link| traffic::filtering_host(run, link))
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect::<Vec<_>>(),
         Fault::Network { .. } => network::receivers(run, fault),
         // One node coordinates the change for the whole cluster.
         Fault::Membership { .. } => fault.nodes().into_iter().take(1).collect(),

@@ -67,7 +67,8 @@ impl Injector for Links {
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let (senders, impairment) = impaired(node)?;
         for sender in senders {
-            let (from, to) = (vec![address_of(node.run.host(sender)?)?], vec![address_of(node.host)?]);
+            let from = vec![address_of(node.run.host(sender)?)?];
+            let to = vec![address_of(node.host)?];
             request(&Request::Impair { name: rule_name(node, sender), from, to, impairment })?;
         }
         Ok(())

@@ -95,7 +95,7 @@ pub(super) fn own(
 /// Returns each address of the clients, with that of the node where it matters: a tunnel may end on the node's machine, whose `address` alone
 /// would match packets to its peers too.
 fn client_ends(network: &SharedNetwork, address: IpAddr) -> BTreeSet<(IpAddr, Option<IpAddr>)> {
-    let mut ends = BTreeSet::from_iter(network.clients.iter().map(|client| (*client, None)));
+    let mut ends: BTreeSet<_> = network.clients.iter().map(|client| (*client, None)).collect();
     if ends.remove(&(address, None)) {
         let own = network.addresses.iter().chain([&address]).filter(|own| own.is_ipv4() == address.is_ipv4());
         ends.extend(own.map(|own| (address, Some(*own))));
@@ -156,7 +156,7 @@ fn at_ports(run: &RunState, rule: &Rule, end: End) -> Vec<Rule> {
         if rule.protocol().is_some_and(|only| only != protocol) {
             continue;
         }
-        for numbers in Vec::from_iter(ports(run, protocol)).chunks(MAX_PORTS) {
+        for numbers in ports(run, protocol).into_iter().collect::<Vec<_>>().chunks(MAX_PORTS) {
             rules.push(Rule {
                 ports: Some(Ports { protocol, end, numbers: numbers.to_vec() }),
                 ..rule.clone()

@@ -38,8 +38,9 @@ impl View {
     /// If `sequence_groups` returns any groups, one of them is chosen at random, and the result is the leader of that group. Otherwise the
     /// result is the leader of the cluster. If no leader is known, the result is a random node of that group or cluster.
     pub(super) fn leader_for_sequence(&self, rng: &mut Rng) -> usize {
-        let group =
-            sequence_groups(&self.groups).choose(rng).map(|group| Vec::from_iter(self.positions(group)));
+        let group = sequence_groups(&self.groups)
+            .choose(rng)
+            .map(|group| self.positions(group).into_iter().collect::<Vec<_>>());
         let nodes = group.unwrap_or_else(|| (0..self.nodes.len().max(1)).collect());
         let position = |name| nodes.iter().copied().find(|position| self.nodes.get(*position) == Some(name));
         self.leaders.iter().find_map(position).unwrap_or_else(|| nodes[rng.random_range(0..nodes.len())])
@@ -50,7 +51,8 @@ impl View {
     /// `#1` is the sequence's leader or, outside a sequence, the first node. The other nodes follow in display order, wrapping around. If
     /// `#1` is in a group, the nodes of that group come before all other nodes.
     pub(super) fn numbered(&self) -> Vec<usize> {
-        let (count, first) = (self.nodes.len(), self.leader_of_sequence.unwrap_or(0));
+        let count = self.nodes.len();
+        let first = self.leader_of_sequence.unwrap_or(0);
         let mut order: Vec<usize> = (0..count).map(|offset| (first + offset) % count).collect();
         let mut groups = self.groups.iter().map(|group| self.positions(group));
         if let Some(group) = groups.find(|group| group.contains(&first)) {
@@ -135,7 +137,8 @@ impl Choice<'_> {
                 self.some_of(*quantity, of)
             }
             Target::Combined(first, operator, second) => {
-                let (first, second) = (self.of(first), self.of(second));
+                let first = self.of(first);
+                let second = self.of(second);
                 match operator {
                     Operator::Union => &first | &second,
                     Operator::Intersection => &first & &second,

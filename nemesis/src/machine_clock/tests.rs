@@ -9,11 +9,13 @@ const JUMP: ClockCommand = ClockCommand { ahead_ms: 5_000, drift_percent: 0 };
 #[test]
 fn an_interrupted_change_is_undone_from_the_state_file_alone() {
     let command = ClockCommand { ahead_ms: 3_000, drift_percent: 5 };
-    let (mut held, mut restored) = (0, 0);
+    let mut held = 0;
+    let mut restored = 0;
     for fails_after in 0.. {
         let directory = tempfile::tempdir().unwrap();
         let mut machine = FakeMachine::new();
-        let (offset_ns, mut time_services) = (machine.offset_ns(), machine.running.clone());
+        let offset_ns = machine.offset_ns();
+        let mut time_services = machine.running.clone();
         machine.fails_after = fails_after;
         let is_held = hold(directory.path(), &mut machine, command).is_ok();
         let is_restored = is_held && restore(directory.path(), &mut machine).is_ok();

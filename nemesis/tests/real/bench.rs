@@ -108,7 +108,8 @@ pub fn as_hosts(hosts: &[LocalHost]) -> Vec<Arc<dyn Host>> {
 /// Runs `body` with a nemesis, and asserts that no fault remains.
 pub fn with_nemesis(config: &ServeConfig, hosts: &[LocalHost], body: impl FnOnce(&mut Nemesis)) {
     let (ours, theirs) = UnixStream::pair().unwrap();
-    let (served, hosts) = (config.clone(), as_hosts(hosts));
+    let served = config.clone();
+    let hosts = as_hosts(hosts);
     let nemesis = std::thread::spawn(move || serve(served, hosts, theirs.try_clone().unwrap(), theirs));
     let mut client = NemesisClient::new(BufReader::new(ours.try_clone().unwrap()), ours);
     body(&mut client);

@@ -133,7 +133,8 @@ fn a_libfaketime_clock_jumps_drifts_freezes_and_resumes() {
         bench.assert_ahead(ahead_us, ahead_us);
 
         nemesis.apply(2, clock(ClockChange::Freeze)).unwrap();
-        let (first, second) = (bench.printed(), bench.printed());
+        let first = bench.printed();
+        let second = bench.printed();
         assert_eq!(first.reading_us, second.reading_us);
         let left = remaining_offset_us(&nemesis.undo(2).unwrap());
         assert!(left < ahead_us, "the time lost while frozen is not made up: {left} {ahead_us}");
@@ -185,7 +186,8 @@ fn a_restarted_program_keeps_its_clock_and_a_killed_one_shows_no_effect() {
             "{report:?}"
         );
         nemesis.undo(1).unwrap();
-        let (first, second) = (bench.printed(), bench.printed());
+        let first = bench.printed();
+        let second = bench.printed();
         assert_eq!(first.reading_us, second.reading_us, "the restarted daemon starts with a frozen clock");
         nemesis.undo(2).unwrap();
         let remaining_offset_us = remaining_offset_us(&nemesis.undo(0).unwrap());

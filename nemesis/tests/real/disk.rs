@@ -74,7 +74,8 @@ pub fn on_a_disk(body: impl FnOnce(&mut Stage<'_>)) {
 pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: impl FnOnce(&mut Stage<'_>)) {
     let mut bench = Bench::new(daemon);
     let host = bench.host.clone();
-    let (command_file, mount) = (host.directory.join("disk.json"), host.directory.join("disk"));
+    let command_file = host.directory.join("disk.json");
+    let mount = host.directory.join("disk");
     // A long timeout costs nothing, because no test waits for it to expire.
     let timeouts = Timeouts { settle_ms: 30_000, ..Timeouts::default() };
     start_disk(&host, &role("disk"), &command_file, (&mount, kind), timeouts).unwrap();
@@ -316,7 +317,8 @@ fn io_errors_hit_every_call_or_only_the_next() {
 /// Checks what is left of a write after `fail_sync`, a later append and a power cut. It also runs on ext4.
 pub fn expect_only_rewritten_pages(stage: &mut Stage<'_>, fail_sync: impl Fn(&mut Stage<'_>, u64, &File)) {
     for (id, (start, length)) in (0..).step_by(2).zip([(7, 600), (1000, 5000), (4000, 96), (4000, 9000)]) {
-        let (path, end) = (stage.path(&format!("log-{id}")), start + length);
+        let path = stage.path(&format!("log-{id}"));
+        let end = start + length;
         // With all blocks allocated, a failed sync does not break ext4's journal.
         let log = write_durably(&path, &[b'.'; 16384]);
         log.write_all_at(&vec![b'x'; length], start as u64).unwrap();

@@ -22,7 +22,8 @@ pub struct Mapping(*mut libc::c_void);
 #[allow(unsafe_code, reason = "mmap has no safe form")]
 impl Mapping {
     pub fn of_page(file: &File, page: u64) -> Mapping {
-        let (access, offset) = (libc::PROT_READ | libc::PROT_WRITE, page.cast_signed() * 4096);
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let offset = page.cast_signed() * 4096;
         // SAFETY: the kernel chooses an unused address.
         let address = unsafe {
             libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, file.as_raw_fd(), offset)
@@ -66,7 +67,8 @@ fn left_after_a_cut<const N: usize>(stage: &mut Stage<'_>, id: u64, names: [&str
 #[test]
 fn o_dsync_and_msync_make_only_their_own_pages_durable() {
     on_a_disk(|stage| {
-        let (written, mapped) = (two_pages(stage, "written"), two_pages(stage, "mapped"));
+        let written = two_pages(stage, "written");
+        let mapped = two_pages(stage, "mapped");
         written.write_all_at(&[1], 0).unwrap();
         let synchronous =
             OpenOptions::new().write(true).custom_flags(libc::O_DSYNC).open(stage.path("written"));
@@ -84,7 +86,8 @@ fn sync_and_syncfs_of_a_descendant_make_names_data_and_mapped_pages_durable() {
     on_a_disk(|stage| {
         let scripts = [("sync; :", true), ("sync -f \"$0\"; :", true), ("sync -f /proc; :", false)];
         for (id, (script, is_synced)) in (0..).zip(scripts) {
-            let (name, new_name) = (format!("file-{id}"), format!("new-{id}"));
+            let name = format!("file-{id}");
+            let new_name = format!("new-{id}");
             let file = two_pages(stage, &name);
             fs::write(stage.path(&new_name), "data").unwrap();
             // The shell starts first: when a child closes its copy of a descriptor, the kernel writes the mapped pages.

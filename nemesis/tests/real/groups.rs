@@ -216,7 +216,8 @@ fn concurrent_runs_of_one_seed_do_not_share_a_cgroup() {
     for by in BOTH {
         let first = GroupHost::new(by, "memory");
         let second = first.in_another_namespace();
-        let (mut first_engine, mut second_engine) = (first.engine(), second.engine());
+        let mut first_engine = first.engine();
+        let mut second_engine = second.engine();
         first_engine.apply(1, short_of_memory()).unwrap();
         second_engine.apply(1, short_of_memory()).unwrap();
         first_engine.undo(1).unwrap();

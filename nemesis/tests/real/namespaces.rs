@@ -151,9 +151,11 @@ impl TwoHosts {
             namespace_of,
             directory: directory.path().join(name),
         };
-        let (first, second) = (host("n1", first, None), host("n2", second, Some(other)));
+        let first = host("n1", first, None);
+        let second = host("n2", second, Some(other));
         let hosts = TwoHosts { directory, first, second, holder };
-        let (other, length) = (other.to_string(), if version_6 { "64" } else { "24" });
+        let other = other.to_string();
+        let length = if version_6 { "64" } else { "24" };
         ip(&hosts.first, &["link", "add", "left", "type", "veth", "peer", "name", "right", "netns", &other]);
         for (host, link) in [(&hosts.first, "left"), (&hosts.second, "right")] {
             let address = format!("{}/{length}", host.address);

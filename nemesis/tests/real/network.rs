@@ -41,7 +41,8 @@ fn in_test(name: &str, version_6: bool, body: impl FnOnce(&TwoHosts)) {
 /// Runs `body` with a nemesis and a socket on each of two hosts, and asserts that delivery is normal afterwards.
 fn with_sockets(body: impl FnOnce(&TwoHosts, &UdpSocket, &UdpSocket, &mut Nemesis)) {
     in_test(test_of(&body), false, |hosts| {
-        let (first, second) = (udp_socket_on(&hosts.first), udp_socket_on(&hosts.second));
+        let first = udp_socket_on(&hosts.first);
+        let second = udp_socket_on(&hosts.second);
         hosts.with_nemesis(|nemesis| body(hosts, &first, &second, nemesis));
         send_numbered(&first, &second, 20);
         assert_eq!(received(&second), (0..20).collect::<Vec<_>>());
@@ -181,7 +182,8 @@ fn some_messages_are_reordered_and_only_those_were_held_back() {
 fn counter(host: &LocalHost, protocol: &str, name: &str) -> u64 {
     let table = host.run("cat", &["/proc/self/net/snmp"]).unwrap();
     let mut lines = table.lines().filter(|line| line.split(':').next() == Some(protocol));
-    let (names, values) = (lines.next().unwrap(), lines.next().unwrap());
+    let names = lines.next().unwrap();
+    let values = lines.next().unwrap();
     let position = names.split(' ').position(|word| word == name).unwrap();
     values.split(' ').nth(position).unwrap().parse().unwrap()
 }
@@ -240,7 +242,8 @@ fn every_message_over_ipv6_is_affected_in_the_same_way() {
 }
 
 fn every_message(hosts: &TwoHosts) {
-    let (first, second) = (udp_socket_on(&hosts.first), udp_socket_on(&hosts.second));
+    let first = udp_socket_on(&hosts.first);
+    let second = udp_socket_on(&hosts.second);
     let listener = in_network_of(&hosts.second, || TcpListener::bind((hosts.second.address, 0)).unwrap());
     let address = listener.local_addr().unwrap();
     let connect = || {

@@ -85,7 +85,8 @@ fn packets_over_ipv6_are_lost_as_well() {
 }
 
 fn check_udp(hosts: &TwoHosts, save: &str, tables: &str) {
-    let (first, second) = (udp_socket_on(&hosts.first), udp_socket_on(&hosts.second));
+    let first = udp_socket_on(&hosts.first);
+    let second = udp_socket_on(&hosts.second);
     send(&first, &second, "before");
     assert_eq!(receive(&second), "before");
     // A third-party rule that accepts all of this traffic.

@@ -152,7 +152,8 @@ fn a_process_that_stays_stopped_after_an_overdraft_counts_as_throttled() {
         };
         bench.with_nemesis(|nemesis| {
             nemesis.apply(0, cpu(1)).unwrap();
-            let (limiter, daemon) = (bench.cpu_limiters()[0], bench.daemon().pid);
+            let limiter = bench.cpu_limiters()[0];
+            let daemon = bench.daemon().pid;
             // Behind the limiter's back, the daemon uses its share of the next 100 s.
             kill(Pid::from_raw(limiter), System::SIGSTOP).unwrap();
             wait_for("the limiter to be stopped", || (stat_of(limiter)?.0 == 'T').then_some(()));
@@ -307,7 +308,8 @@ fn a_process_within_its_memory_limit_survives_without_cgroups() {
 fn stay_within_memory_limit(bench: &Bench, has_groups: bool) {
     bench.with_nemesis(|nemesis| {
         let limits = || std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
-        let (first, before) = (bench.daemon(), limits());
+        let first = bench.daemon();
+        let before = limits();
         for (id, kib) in [(0, 65_536), (1, 131_072)] {
             nemesis.apply(id, short_of(ResourceFault::MemoryMarginKib(kib))).unwrap();
         }

@@ -191,7 +191,8 @@ impl<'a> Scene<'a> {
     }
 
     fn draw(&self) -> String {
-        let (width, height) = (self.width(), self.moments.bottom + 34.0);
+        let width = self.width();
+        let height = self.moments.bottom + 34.0;
         let title = fitted(&self.diagram.title, width - 32.0, TITLE_CHARACTER_PX);
         let svg = html! {
             svg.lt xmlns="http://www.w3.org/2000/svg" viewBox=(format!("0 0 {width:.0} {height:.0}"))
@@ -292,7 +293,8 @@ impl<'a> Scene<'a> {
     }
 
     fn ends(&self, placed: &Placed<'_>) -> ((f64, f64), (f64, f64)) {
-        let (from, to) = (self.x(placed.arrow.from), self.x(placed.arrow.to));
+        let from = self.x(placed.arrow.from);
+        let to = self.x(placed.arrow.to);
         let head_y = self.moments.y(placed.head_ns) + placed.row as f64 * ROW_PX;
         let head_gap_px = if placed.arrow.arrived_ns.is_some() { 3.0 } else { LOST_PX };
         let head_x = if from < to { to - head_gap_px } else { to + head_gap_px };
@@ -323,7 +325,8 @@ impl<'a> Scene<'a> {
     }
 
     fn mark(&self, mark: &Mark, row: usize) -> Markup {
-        let (x, y) = (self.x(mark.line), self.moments.y(mark.at_ns) + row as f64 * ROW_PX);
+        let x = self.x(mark.line);
+        let y = self.moments.y(mark.at_ns) + row as f64 * ROW_PX;
         let room_px = if mark.line + 1 == self.diagram.lines.len() { RIGHT_PX } else { self.column() };
         html! {
             circle.ll-dot cx=(px(x)) cy=(px(y)) r="4" {}
@@ -335,15 +338,18 @@ impl<'a> Scene<'a> {
 /// Returns the SVG path of an arrowhead at the second point.
 pub(crate) fn head((x1, y1): (f64, f64), (x2, y2): (f64, f64)) -> String {
     let length = (x2 - x1).hypot(y2 - y1).max(1.0);
-    let (dx, dy) = ((x2 - x1) / length, (y2 - y1) / length);
-    let (back_x, back_y) = (x2 - 8.0 * dx, y2 - 8.0 * dy);
+    let dx = (x2 - x1) / length;
+    let dy = (y2 - y1) / length;
+    let back_x = x2 - 8.0 * dx;
+    let back_y = y2 - 8.0 * dy;
     let corner = |sign: f64| format!("{} {}", px(back_x - sign * 3.5 * dy), px(back_y + sign * 3.5 * dx));
     format!("M{} {}L{}L{}Z", px(x2), px(y2), corner(1.0), corner(-1.0))
 }
 
 /// Truncates `text` to fit into `room_px`.
 fn fitted(text: &str, room_px: f64, character_px: f64) -> String {
-    let (text, room) = (clean(text), (room_px / character_px) as usize);
+    let text = clean(text);
+    let room = (room_px / character_px) as usize;
     if text.chars().count() <= room {
         return text;
     }

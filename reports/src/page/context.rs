@@ -94,7 +94,7 @@ fn faults(facts: &Facts<'_>, proof: &Proof, nodes: &BTreeSet<String>) -> Markup 
     let (caption, listed) = if !during.is_empty() {
         ("Faults during these operations", during)
     } else if earlier.is_some() {
-        ("No fault was active. The last one before", Vec::from_iter(earlier))
+        ("No fault was active. The last one before", earlier.into_iter().collect::<Vec<_>>())
     } else {
         ("No fault had been injected yet", during)
     };

@@ -181,7 +181,9 @@ fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
         let bands: Vec<Band> = recent
             .map(|span| band(span.from_ns, span.to_ns, span.state.class().to_owned(), &span.label))
             .collect();
-        rows.extend((!bands.is_empty()).then(|| (node.name.clone(), bands)));
+        if !bands.is_empty() {
+            rows.push((node.name.clone(), bands));
+        }
     }
     rows
 }

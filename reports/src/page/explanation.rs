@@ -77,7 +77,8 @@ pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
 
 /// Takes articles until they exceed [`ARTICLES_BYTES`].
 fn within_budget(articles: impl Iterator<Item = Markup>) -> Vec<Markup> {
-    let (mut taken, mut bytes) = (Vec::new(), 0);
+    let mut taken = Vec::new();
+    let mut bytes = 0;
     for article in articles {
         bytes += article.0.len();
         taken.push(article);
@@ -100,7 +101,8 @@ fn article(number: usize, is_violation: bool, leads: bool, title: &Markup, body:
 }
 
 fn violation_article(facts: &Facts<'_>, logs: &Logs<'_>, violation: &Violation<'_>, number: usize) -> Markup {
-    let (found, reason) = (violation.proof, &violation.proof.what);
+    let found = violation.proof;
+    let reason = &violation.proof.what;
     let title = html! {
         (found.anomaly.title())
         @if let Some(key) = &violation.key { " on key " code { (shortened(key, 80)) } }
@@ -321,7 +323,8 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
 
 /// Returns the title of a violated invariant, and a list of links to its events. The list is empty if the diagram shows all of them.
 fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Markup) {
-    let (title, events) = (shortened(&statement.evidence.summary(), 600), &statement.events);
+    let title = shortened(&statement.evidence.summary(), 600);
+    let events = &statement.events;
     let links = html! {
         @if events.len() > statement.proof.operations.iter().filter(|shown| shown.part != Part::Context).count() {
             p.soft { (plural(events.len() as u64, "event")) ": " @for index in events.iter().take(200) { (event_link(facts, *index)) " " } }

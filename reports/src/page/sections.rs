@@ -155,7 +155,9 @@ pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
     let rows: Vec<Markup> =
         excerpt::faults(facts, FAULTS_LIMIT).kept.into_iter().enumerate().map(row).collect();
     let mut columns = vec!["fault", "details", "start", "duration"];
-    columns.extend(has_effects.then_some("took effect?"));
+    if has_effects {
+        columns.push("took effect?");
+    }
     columns.push("evidence");
     html! {
         @if !rows.is_empty() {

@@ -25,7 +25,7 @@ pub fn groups(runs: &[RunSummary]) -> Vec<Group<'_>> {
     for run in runs {
         *totals.entry((&run.system, &run.defects)).or_insert(0) += 1;
     }
-    let mut by_size = Vec::from_iter(runs.iter().enumerate());
+    let mut by_size: Vec<_> = runs.iter().enumerate().collect();
     by_size.sort_by_key(|(_, run)| (run.fault_count.unwrap_or(usize::MAX), run.duration_ms, run.seed));
     let mut groups = BTreeMap::new();
     for (position, run) in by_size {
@@ -36,7 +36,7 @@ pub fn groups(runs: &[RunSummary]) -> Vec<Group<'_>> {
             group.or_insert(empty).members.push(position);
         }
     }
-    let mut groups = Vec::from_iter(groups.into_values());
+    let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|group| (group.violation.is_undecided, std::cmp::Reverse(group.members.len())));
     groups
 }

@@ -182,7 +182,8 @@ impl Story {
         let mut out = "Story: the steps related to this violation (the report has more)\n".to_owned();
         let width = self.brief.iter().map(|step| step.who().chars().count()).max().unwrap_or(0);
         for step in &self.brief {
-            let (time_s, who) = (seconds(step.time_ns), step.who());
+            let time_s = seconds(step.time_ns);
+            let who = step.who();
             let _ = writeln!(out, "  {time_s:>9.6} s  {who:<width$}  {}", step.text(SHORT_TEXT));
         }
         out

@@ -19,17 +19,18 @@ pub(super) fn ranked(steps: &[StoryStep], patterns: &[Pattern]) -> Vec<usize> {
         _ => None,
     };
     let is_followed = |at: usize| patterns.iter().any(|pattern| pattern.find(&steps[at].data).is_some());
-    let requests = Vec::from_iter((0..steps.len()).filter(|at| access(*at).is_some()));
-    let followed = Vec::from_iter(requests.iter().copied().filter(|at| is_followed(*at)));
-    let faults = Vec::from_iter((0..steps.len()).filter(|at| matches!(steps[*at].kind, StepKind::Fault(_))));
+    let requests: Vec<_> = (0..steps.len()).filter(|at| access(*at).is_some()).collect();
+    let followed: Vec<_> = requests.iter().copied().filter(|at| is_followed(*at)).collect();
+    let faults: Vec<_> =
+        (0..steps.len()).filter(|at| matches!(steps[*at].kind, StepKind::Fault(_))).collect();
     // The first fault since the data appeared, or else the last one.
     let fault =
         faults.iter().find(|at| followed.first().is_some_and(|first| first < at)).or(faults.last()).copied();
     let anchor = fault.unwrap_or(steps.len());
     let is_faulty =
         |at: &usize| fault.is_some_and(|fault| *at < fault && steps[*at].node == steps[fault].node);
-    let mut ranking =
-        Vec::from_iter(requests.iter().copied().rev().filter(is_faulty).take(REQUESTS_BEFORE_FAULT));
+    let mut ranking: Vec<_> =
+        requests.iter().copied().rev().filter(is_faulty).take(REQUESTS_BEFORE_FAULT).collect();
 
     let mut others = if followed.is_empty() { requests } else { followed };
     others.retain(|at| !ranking.contains(at));

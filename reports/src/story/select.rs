@@ -208,7 +208,8 @@ impl Call<'_> {
 
     /// Returns its start and its end.
     fn steps(&self, names_thread: bool) -> [StoryStep; 2] {
-        let (index, description) = (self.operation.invoke_index(), &self.shown.description);
+        let index = self.operation.invoke_index();
+        let description = &self.shown.description;
         let request = if self.operation.value().is_nil() { self.operation.f() } else { description };
         let outcome = match self.operation.completion().kind() {
             EventKind::Ok => "succeeds",
@@ -246,14 +247,16 @@ fn event(time_ns: u64, node: &str, what: String) -> StoryStep {
 /// Returns the reply to the operation with this period: the last message on the connection whose exchange fits the period best. A request
 /// follows its invocation at once, whereas a reply has to travel, so the start counts for more.
 fn reply_in<'a>(steps: &'a [StoryStep], period_ns: &RangeInclusive<u64>) -> Option<&'a StoryStep> {
-    let (mut asked_ns, mut replies) = (BTreeMap::new(), Vec::new());
+    let mut asked_ns = BTreeMap::new();
+    let mut replies = Vec::new();
     let widened_ns = period_ns.start().saturating_sub(SKEW_NS)..=*period_ns.end();
     for step in steps.iter().filter(|step| widened_ns.contains(&step.time_ns)) {
         let StepKind::Message { client: Some(client), .. } = step.kind else { continue };
         if step.node == CLIENTS {
             asked_ns.entry(client).or_insert(step.time_ns);
         } else if let Some(asked_ns) = asked_ns.get(&client) {
-            let (start_ns, end_ns) = (asked_ns.abs_diff(*period_ns.start()), period_ns.end() - step.time_ns);
+            let start_ns = asked_ns.abs_diff(*period_ns.start());
+            let end_ns = period_ns.end() - step.time_ns;
             if start_ns.min(end_ns) < MATCH_TOLERANCE_NS {
                 replies.push((4 * start_ns + end_ns, step));
             }
@@ -459,7 +462,7 @@ impl Selector<'_> {
             let distances_ns = carried.iter().chain([moment_ns]).map(|at_ns| at_ns.abs_diff(step.time_ns));
             if let StepKind::Fault(_) = step.kind { distances_ns.min() } else { None }
         });
-        let mut around = BTreeSet::from_iter(fired.iter().copied().take(max_faults));
+        let mut around: BTreeSet<_> = fired.iter().copied().take(max_faults).collect();
         around.extend(fired.iter().take(max_faults).filter_map(|at| self.sent_before(*at)));
         told.extend(around.difference(chosen).map(|at| self.explained(&self.steps[*at])));
         let distance_ns = |fault: &Fault| {
@@ -535,7 +538,7 @@ impl Selector<'_> {
             let is_length = |word: &&str| {
                 word.strip_prefix(['*', '$']).is_some_and(|number| number.parse::<u32>().is_ok())
             };
-            told.data = Vec::from_iter(told.data.split(' ').filter(|word| !is_length(word))).join(" ");
+            told.data = told.data.split(' ').filter(|word| !is_length(word)).collect::<Vec<_>>().join(" ");
         }
         if let Some(at) = self.subject.patterns.iter().find_map(|pattern| pattern.find(&told.data)) {
             let before: Vec<char> = told.data[..at].chars().collect();

@@ -28,7 +28,8 @@ fn suite(name: &str, report: Option<&Path>, checks: Vec<CheckVerdict>) -> Suite 
         command,
         ..RunDescription::default()
     };
-    let (history, verdict) = (History::default(), Verdict::of(checks));
+    let history = History::default();
+    let verdict = Verdict::of(checks);
     Suite::of(&Inputs { history: &history, verdict: &verdict, run: &run }, report)
 }
 

@@ -24,7 +24,8 @@ fn page(descriptions: &[&str]) -> String {
         let step = |transaction: usize, prefix| {
             descriptions[transaction - 1].split(", ").position(|step| step.starts_with(prefix))
         };
-        let (from_step, to_step) = (step(earlier, "read 7"), step(later, "append 7"));
+        let from_step = step(earlier, "read 7");
+        let to_step = step(later, "append 7");
         TransactionDependency {
             from_step,
             to_step,
@@ -44,7 +45,8 @@ fn page(descriptions: &[&str]) -> String {
         evidence: vec![Evidence::Anomaly(anomaly)],
         ..check("isolation", Validity::Invalid, "", Vec::new())
     };
-    let (history, verdict) = (History::default(), Verdict::of(vec![isolation]));
+    let history = History::default();
+    let verdict = Verdict::of(vec![isolation]);
     let inputs = Inputs { history: &history, verdict: &verdict, run: &RunDescription::default() };
     render(&inputs).expect("a report").index_html
 }

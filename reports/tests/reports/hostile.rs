@@ -102,7 +102,8 @@ fn assert_safe(inputs: &Inputs<'_>) {
 #[test]
 fn hostile_strings_in_a_verdict_and_a_description() {
     let run = run_with_anomaly();
-    let (verdict, description) = (poisoned(&run.verdict, string), poisoned(&run.description, string));
+    let verdict = poisoned(&run.verdict, string);
+    let description = poisoned(&run.description, string);
     assert_safe(&Inputs { history: &run.history, verdict: &verdict, run: &description });
     let (history, verdict, description) = crate::support::hostile_run();
     assert_safe(&Inputs {

@@ -63,7 +63,8 @@ fn an_unlabelled_arrow_takes_no_row() {
         let y2 = drawn.split("class=\"ll-arrow\"").skip(1).filter_map(|line| line.split("y2=\"").nth(1));
         y2.filter_map(|rest| rest.split('"').next()).map(str::to_owned).collect::<Vec<_>>()
     };
-    let (without, with) = (heads(""), heads("second"));
+    let without = heads("");
+    let with = heads("second");
     assert_eq!(without[0], without[1]);
     assert_ne!(with[0], with[1], "the mark is in the same gap");
 }

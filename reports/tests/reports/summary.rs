@@ -105,7 +105,8 @@ fn the_terminal_and_the_page_show_the_verdicts_account() {
         gaps: vec![Gap::NoLeaderChange],
         ..Coverage::default()
     });
-    let (text, page) = (text(&run.inputs(), None, Colour::Never), run.rendered().index_html);
+    let text = text(&run.inputs(), None, Colour::Never);
+    let page = run.rendered().index_html;
     for shown in [
         "a change of leader (if the system has failover",
         "retries of such writes: 3",
@@ -119,7 +120,8 @@ fn the_terminal_and_the_page_show_the_verdicts_account() {
 
 #[test]
 fn an_empty_history_is_unknown_and_says_so() {
-    let (history, run) = (History::default(), RunDescription::default());
+    let history = History::default();
+    let run = RunDescription::default();
     let verdict =
         Verdict::of(vec![check("statistics", Validity::Unknown, "No operation succeeded.", vec![])]);
     let inputs = Inputs { history: &history, verdict: &verdict, run: &run };
@@ -135,7 +137,8 @@ fn an_empty_history_is_unknown_and_says_so() {
 
 #[test]
 fn a_broken_invariant_names_its_events_and_escape_sequences_are_disarmed() {
-    let (history, run) = (History::default(), RunDescription::default());
+    let history = History::default();
+    let run = RunDescription::default();
     let mut leaders = check("one-leader-per-term", Validity::Invalid, "Term 4 had two leaders.", vec![]);
     let what = "n1 and \u{1b}[31mn2\u{1b}[0m led term 4".to_owned();
     leaders.evidence.push(Evidence::broken(Anomaly::TwoLeaders, what, vec![12, 31]));

@@ -62,7 +62,8 @@ pub fn valid_run() -> Run {
 pub fn large_run() -> Run {
     let mut run = run();
     let mut events = run.history.events().to_vec();
-    let (number, end_ns) = (events.len() as u64, events.last().map_or(0, |event| event.time_ns + 1));
+    let number = events.len() as u64;
+    let end_ns = events.last().map_or(0, |event| event.time_ns + 1);
     let operations = events.iter().filter(|event| matches!(event.process, Process::Client(_)));
     let operations: Vec<Event> = operations.cloned().collect();
     for round in 1..250 {
@@ -101,7 +102,8 @@ pub fn busy_run(rounds: u64, stale: &[u64]) -> Run {
                 );
             }
         }
-        let (number, node) = (round / 10, format!("n{}", round / 10 % 3 + 1));
+        let number = round / 10;
+        let node = format!("n{}", round / 10 % 3 + 1);
         let action = match round % 10 {
             0 => "apply",
             5 => "undo",

@@ -16,7 +16,8 @@ pub(crate) fn invalid<M: Model>(
     order: Option<&[u32]>,
     meter: &Meter<'_>,
 ) -> Verdict {
-    let (model, intervals) = (machine.checker.model, &partition.intervals);
+    let model = machine.checker.model;
+    let intervals = &partition.intervals;
     let position_of = |number: u32| intervals[number as usize].operation as usize;
     let place = partition.name.as_ref().map_or_else(String::new, |name| format!(" in partition {name:?}"));
     let position = position_of(blocked);

@@ -61,7 +61,8 @@ impl Partition {
             .sort_by_key(|&position| (history[position].start, history[position].end.unwrap_or(u64::MAX)));
         let mut calls: FxHashMap<&M::Op, Call> = FxHashMap::default();
         let mut last_of_client: FxHashMap<u64, (u32, Option<u64>)> = FxHashMap::default();
-        let (mut intervals, mut touching) = (Vec::with_capacity(positions.len()), Vec::new());
+        let mut intervals = Vec::with_capacity(positions.len());
+        let mut touching = Vec::new();
         for (number, position) in (0..).zip(positions) {
             let Operation { client, ref op, start, end } = history[position];
             if let Some((previous, previous_end)) = last_of_client.insert(client, (number, end))
@@ -125,7 +126,8 @@ impl Partition {
     ) -> Result<(), String> {
         order::verify(&self.intervals, order).map_err(|problem| format!("bug in the checker: {problem}"))?;
         assert!(order::is_kept(&self.touching, order), "the linearization violates program order");
-        let (model, mut pace) = (machine.checker.model, Pace::new(meter));
+        let model = machine.checker.model;
+        let mut pace = Pace::new(meter);
         let mut state = model.init();
         for &number in order {
             pace.step().map_err(|exhausted| exhausted.to_string())?;
@@ -228,7 +230,8 @@ impl Machine for InSequence<'_> {
     }
 
     fn step(&self, state: &State, call: &Call) -> Option<State> {
-        let ((state, done), link) = (state.typed::<Sequenced>(), &self.links[call.0 as usize]);
+        let (state, done) = state.typed::<Sequenced>();
+        let link = &self.links[call.0 as usize];
         let done = link.step(done)?;
         Some(State::new((self.inner.step(state, &link.call)?, done)))
     }

@@ -66,7 +66,8 @@ impl Recorded {
         let mut processes = Processes::of(operations);
         for position in by_start {
             let operation = &operations[position];
-            let (process, f) = (processes.assign(operation), Text::from(model.describe_op(&operation.op)));
+            let process = processes.assign(operation);
+            let f = Text::from(model.describe_op(&operation.op));
             let completion = operation.end.map(|end| (EventKind::Ok, end));
             for (kind, time) in std::iter::once((EventKind::Invoke, operation.start)).chain(completion) {
                 let mut event = Event::new(0, time, Process::Client(process), kind, f.clone(), Value::Nil);

@@ -29,7 +29,7 @@ pub fn end_if_found(world: &mut World, stacks: &mut Stacks) -> Result<bool, Erro
     {
         return Ok(false);
     }
-    let processes = BTreeSet::from_iter(watched().map(|(_, thread)| thread.process));
+    let processes: BTreeSet<_> = watched().map(|(_, thread)| thread.process).collect();
     world.deadlock = watched().map(|(&tid, _)| stacks.of(tid)).collect();
     for process in processes {
         // The process may already have died with one that was killed earlier.

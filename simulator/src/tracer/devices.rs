@@ -22,7 +22,8 @@ impl Devices {
     /// Starts a device, and waits until it is ready or has ended.
     pub fn start(&mut self, words: &[String], output: &Path) -> io::Result<()> {
         let (program, arguments) = words.split_first().ok_or(Errno::INVAL)?;
-        let ((mut ours, theirs), output) = (UnixStream::pair()?, File::create(output)?);
+        let (mut ours, theirs) = UnixStream::pair()?;
+        let output = File::create(output)?;
         let mut child = Command::new(program)
             .args(arguments)
             .stdin(OwnedFd::from(theirs))

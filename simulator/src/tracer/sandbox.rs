@@ -91,7 +91,8 @@ pub fn run_as_init<T: Serialize + DeserializeOwned>(
 /// Enters all new namespaces but that of mounts. Root gets a user namespace too, so that a run is the same
 /// for every user.
 fn enter_namespaces() -> io::Result<()> {
-    let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    let user = rustix::process::geteuid().as_raw();
+    let group = rustix::process::getegid().as_raw();
     let others = libc::CLONE_NEWPID | libc::CLONE_NEWNET | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS;
     sys::unshare(libc::CLONE_NEWUSER | others)?;
     std::fs::write("/proc/self/setgroups", "deny")?;
@@ -219,7 +220,8 @@ impl Views {
         let checkout = places::checkout(here);
         for (ancestor, fixed) in places::levels(here).skip(1) {
             for entry in std::fs::read_dir(ancestor).into_iter().flatten().flatten() {
-                let (real, inside) = (entry.path(), fixed.join(entry.file_name()));
+                let real = entry.path();
+                let inside = fixed.join(entry.file_name());
                 if Path::new(places::HERE).starts_with(&inside) || inside == Path::new(places::COPY) {
                     continue;
                 }
@@ -355,7 +357,8 @@ fn set_limits() -> rustix::io::Result<()> {
 /// that no other run has claimed, and returns the claim: a socket with an abstract name, which disappears
 /// with the process.
 pub fn stay_on_one_cpu() -> rustix::io::Result<Option<UnixDatagram>> {
-    let (allowed, current) = (sched_getaffinity(None)?, sched_getcpu());
+    let allowed = sched_getaffinity(None)?;
+    let current = sched_getcpu();
     let claim = |cpu: usize| {
         let name = SocketAddr::from_abstract_name(format!("labrys-cpu-{cpu}")).ok()?;
         Some((cpu, UnixDatagram::bind_addr(&name).ok()?))

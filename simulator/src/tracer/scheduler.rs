@@ -244,7 +244,9 @@ impl Scheduler {
         if world.devices.take_tick(world.now_ns) {
             world.notify_devices(Notice::Tick).doing("giving the devices a tick")?;
         }
-        let (mut woken, mut descriptors, mut owners) = (Vec::new(), Vec::new(), Vec::new());
+        let mut woken = Vec::new();
+        let mut descriptors = Vec::new();
+        let mut owners = Vec::new();
         let mut timeout_ns = i64::MAX;
         for (&tid, thread) in &world.threads {
             let (until_ns, waited) = match &thread.state {
@@ -467,7 +469,8 @@ impl Scheduler {
     /// Lets a thread run to its next stop, with its machine's clocks.
     fn resume(&mut self, tid: Tid, signal: i32) -> Result<Stop, Error> {
         self.set_breakpoints(tid);
-        let (before_ns, clock) = (self.world.now_ns, self.world.machine_of(tid).clock);
+        let before_ns = self.world.now_ns;
+        let clock = self.world.machine_of(tid).clock;
         let monotonic_ns = clock.read(ClockKind::Monotonic, before_ns);
         let is_ending = self.world.is_on_node(tid) && self.world.process_of(tid).has_received_sigterm;
         let limit_ns = monotonic_ns + if is_ending { SHUTDOWN_SLICE_NS } else { SLICE_NS };
@@ -579,7 +582,8 @@ impl Scheduler {
         let Some(points) = self.world.process_of(tid).breakpoint_source.race_points() else {
             return own_trap;
         };
-        let (address, random) = (registers.rip.wrapping_sub(1), self.world.thread(tid).random.independent(0));
+        let address = registers.rip.wrapping_sub(1);
+        let random = self.world.thread(tid).random.independent(0);
         let Some(action) = points.borrow_mut().hit(tid, address, self.world.now_ns, random).doing(TRACING)?
         else {
             if RacePoints::may_be_copy(tid, address) {

@@ -508,7 +508,8 @@ impl SlowPoints {
         let program = self.programs.of(world, tid);
         let layout = world.process_of(tid).layout;
         let Ok(Registers { mut rip, .. }) = super::sys::registers(tid) else { return Ok(None) };
-        let (mut known_in_a_row, mut follows_atomic) = (0, false);
+        let mut known_in_a_row = 0;
+        let mut follows_atomic = false;
         while program.steps_left > 0 {
             let address = layout.without_gap(rip);
             let is_new = !program.known.contains_key(&address);

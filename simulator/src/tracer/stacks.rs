@@ -38,7 +38,9 @@ impl Stacks {
         else {
             return Vec::new();
         };
-        let (mut address, mut rsp, mut rbp) = (registers.rip, registers.rsp, registers.rbp);
+        let mut address = registers.rip;
+        let mut rsp = registers.rsp;
+        let mut rbp = registers.rbp;
         let mut frames = Vec::new();
         for _ in 0..MAX_FRAMES {
             let (found, layout) = self.look_up(tid, &maps, address).unwrap_or((Vec::new(), FRAME_POINTER));

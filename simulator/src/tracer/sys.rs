@@ -310,7 +310,8 @@ pub fn make_mounts_read_only() -> Result<()> {
     // The `struct mount_attr` of mount_setattr(2): what to set, what to clear, the propagation, and a user
     // namespace.
     let attributes: [u64; 4] = [libc::MOUNT_ATTR_RDONLY, 0, libc::MS_PRIVATE, 0];
-    let (root, size) = (c"/".as_ptr(), size_of_val(&attributes));
+    let root = c"/".as_ptr();
+    let size = size_of_val(&attributes);
     // SAFETY: `root` is a C string, and `attributes` has `size` bytes. Both outlive the call.
     checked(unsafe {
         libc::syscall(
@@ -441,7 +442,8 @@ pub struct ClockPage(&'static [AtomicI64; 6]);
 impl ClockPage {
     /// Maps the first page of `file` for the rest of this process's life.
     pub fn map(file: &File) -> io::Result<ClockPage> {
-        let (access, fd) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let fd = file.as_raw_fd();
         // SAFETY: a new mapping overlaps nothing.
         let page = unsafe { libc::mmap(std::ptr::null_mut(), 4096, access, libc::MAP_SHARED, fd, 0) };
         checked(page as c_long)?;

@@ -54,7 +54,8 @@ fn fields(fields: &[(usize, u64)]) -> Vec<u8> {
 /// Returns the ELF header and the program headers (elf(5)).
 fn headers() -> Vec<u8> {
     let segment = |kind: u32, flags: u32, offset, size, alignment| {
-        let (kind, flags) = (kind.into(), flags.into());
+        let kind = kind.into();
+        let flags = flags.into();
         fields(&[
             (4, kind),
             (4, flags),
@@ -113,7 +114,8 @@ fn symbols_and_strings() -> (Vec<u8>, Vec<u8>) {
     let mut strings = NAMES.to_vec();
     let size = VDSO_FUNCTION_BYTES as u64;
     for (index, name) in (0..).zip(VDSO_FUNCTIONS) {
-        let (name_at, code_at) = (strings.len() as u64, CODE + index * size);
+        let name_at = strings.len() as u64;
+        let code_at = CODE + index * size;
         symbols.extend(fields(&[
             (4, name_at),
             (1, GLOBAL_FUNCTION),

@@ -98,7 +98,8 @@ impl Watchdog {
     /// Fails if the programs take too long to end after that.
     pub fn check_interrupt(&mut self, world: &mut World) -> Result<(), Error> {
         let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
-        let (cpu_time, real_time) = (|| read(ClockId::ProcessCPUTime), || read(ClockId::Monotonic));
+        let cpu_time = || read(ClockId::ProcessCPUTime);
+        let real_time = || read(ClockId::Monotonic);
         if sys::take_interrupt() {
             self.interrupted_at.get_or_insert_with(|| (cpu_time(), real_time()));
             sys::kill(world.first, None, libc::SIGTERM).doing("passing on a signal")?;
@@ -143,7 +144,8 @@ impl Watchdog {
         if is_ticking_fast {
             sys::start_ticks(FAST_TICK).doing(WATCHING)?;
         }
-        let (mut asleep_since, mut began) = (None, None);
+        let mut asleep_since = None;
+        let mut began = None;
         let stop = loop {
             match world.next_event_or_tick(tid, &mut asleep_since)? {
                 Some(Event::Signal(libc::SIGSTOP)) if take_stray_stop(world, tid) => resume(tid)?,
@@ -270,7 +272,7 @@ fn note_busy_loop(world: &mut World, tid: Tid) -> Result<Option<Event>, Error> {
     if counts.values().any(|&count| count > 1) {
         counts.retain(|_, count| *count > 1);
     }
-    world.busy_loops.note_loop(&world.costs[cost_index].0, &Vec::from_iter(counts.into_keys()));
+    world.busy_loops.note_loop(&world.costs[cost_index].0, &counts.into_keys().collect::<Vec<_>>());
     Ok(stepper.event)
 }
 
@@ -284,8 +286,8 @@ pub fn at_busy_loop(world: &mut World, tid: Tid, registers: Registers) -> Result
     }
     // Step a random distance first. At a fixed address, the thread might always stall while holding a lock
     // that the others need.
-    let (steps, breakpoints) =
-        (thread.random.independent(0).random_range(0..MAX_TIGHT_CYCLE), thread.breakpoints);
+    let steps = thread.random.independent(0).random_range(0..MAX_TIGHT_CYCLE);
+    let breakpoints = thread.breakpoints;
     let mut stepper = Stepper { tid, registers, event: None };
     for _ in 0..steps {
         if stepper.step(world)?.is_none() || breakpoints.contains(&stepper.registers.rip) {
@@ -422,8 +424,8 @@ impl Stepper {
             let Some(instruction) = self.step(world)? else { return Ok(None) };
             path.push((place, instruction));
         }
-        let pauses =
-            Vec::from_iter(path.iter().filter(|(_, it)| *it == Instruction::Pause).map(|((at, _), _)| *at));
+        let pauses: Vec<_> =
+            path.iter().filter(|(_, it)| *it == Instruction::Pause).map(|((at, _), _)| *at).collect();
         if let Some(&pause) = pauses.iter().min()
             && pauses.len() * MAX_TIGHT_CYCLE >= path.len()
         {

@@ -144,7 +144,8 @@ fn show_joined(whole: &Found, Checked { read, verdict, .. }: Checked, pipeline: 
     println!("{name}: unknown, because {}", verdict.checks[0].reason);
     print!("{}", scope::text(&verdict));
     pipeline.add(Suite::of(&Inputs { history, verdict: &verdict, run: &run }, None));
-    let (code, operations) = (exit::of(verdict.validity), history.each_operation().len());
+    let code = exit::of(verdict.validity);
+    let operations = history.each_operation().len();
     Row { file: name, verdict: Some(verdict), operations, code, ..Row::default() }
 }
 
@@ -229,7 +230,8 @@ fn show(
     pipeline: &mut Pipeline<'_>,
 ) -> anyhow::Result<()> {
     let Checked { read, verdict, .. } = checked;
-    let (history, paths) = (&read.history, &found.names);
+    let history = &read.history;
+    let paths = &found.names;
     let _notation = history.notation().enter();
     (row.operations, row.code) = (history.each_operation().len(), exit::of(verdict.validity));
     println!(

@@ -234,7 +234,7 @@ const DEFAULT_TIME_LIMIT_MS: u64 = 60_000;
 
 /// Returns the model that reads the non-standard `field`, if exactly one does.
 fn only_model_with(field: &str) -> Option<String> {
-    match Vec::from_iter(labrys_checker::models_with_field(field))[..] {
+    match labrys_checker::models_with_field(field).collect::<Vec<_>>()[..] {
         [only] if !labrys_history::is_field_name(field) => Some(only.to_owned()),
         _ => None,
     }

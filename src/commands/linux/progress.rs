@@ -79,8 +79,8 @@ impl Campaign {
     pub fn start(planned: u64, budget: Option<Duration>) -> Campaign {
         let counts =
             Arc::new(Counts { started: Instant::now(), planned, budget, done: 0.into(), failed: 0.into() });
-        let (bar, shown) =
-            (ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()), counts.clone());
+        let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
+        let shown = counts.clone();
         if let Ok(style) = ProgressStyle::with_template("{spinner} {counts}") {
             bar.set_style(style.with_key(
                 "counts",
@@ -122,7 +122,8 @@ impl Drop for Campaign {
 impl Counts {
     /// Returns the progress line, for example `12 of 100 runs done, 1 not valid, about 3m 20s left`.
     fn line(&self, elapsed: Duration) -> String {
-        let (done, failed) = (self.done.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed));
+        let done = self.done.load(Ordering::Relaxed);
+        let failed = self.failed.load(Ordering::Relaxed);
         // Without --test-count, `planned` is the huge number of remaining seeds, which is not worth showing.
         let planned = Some(self.planned).filter(|planned| *planned <= u64::from(u32::MAX));
         let by_count = if done > 0 {

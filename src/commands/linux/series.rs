@@ -289,7 +289,8 @@ fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
         let count = runs.iter().filter(|run| run.validity == *validity).count();
         (count > 0).then(|| format!("{count} {word}"))
     });
-    let (counts, plural) = (counts.collect::<Vec<_>>().join(", "), if runs.len() == 1 { "" } else { "s" });
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    let plural = if runs.len() == 1 { "" } else { "s" };
     format!("{} run{plural} in {:.1} s, {seeds}: {counts}{interrupted}", runs.len(), elapsed.as_secs_f64())
 }
 
@@ -338,7 +339,7 @@ fn to_json(
     let not_valid = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
     let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
     let of_group = |Group { violation, smallest, members, .. }| {
-        let seeds = Vec::from_iter(members.iter().map(|position| summaries[*position].seed));
+        let seeds: Vec<_> = members.iter().map(|position| summaries[*position].seed).collect();
         json!({ "violation": violation, "seeds": seeds, "command": smallest.command })
     };
     json!({

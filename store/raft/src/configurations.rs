@@ -122,7 +122,8 @@ mod tests {
             index: LogIndex(index),
             payload: Payload::Membership(Box::new(membership)),
         };
-        let (second, fourth) = (entry(2, of(&[1, 2, 3])), entry(4, of(&[2, 3])));
+        let second = entry(2, of(&[1, 2, 3]));
+        let fourth = entry(4, of(&[2, 3]));
         let mut configurations = Configurations::recovered(LogIndex(0), of(&[1, 2]), [&second, &fourth]);
         assert_eq!(configurations.current(), &of(&[2, 3]));
         assert_eq!(configurations.at(LogIndex(3)), &of(&[1, 2, 3]));

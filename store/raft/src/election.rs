@@ -92,7 +92,8 @@ impl Node {
         let own = self.membership().is_voter(self.config.id).then_some(self.config.id);
         let granted_by = own.into_iter().collect();
         self.role_state = RoleState::PreCandidate { granted_by };
-        let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
+        let last_index = self.log.last_index();
+        let last_term = self.log.last_term();
         for to in self.other_voters() {
             self.send_pre_vote(
                 to,
@@ -110,7 +111,8 @@ impl Node {
         self.set_hard_state(HardState { term: self.hard_state.term.next(), voted_for: Some(self.config.id) });
         self.role_state = RoleState::Candidate { granted_by: Vec::new() };
         self.reset_election_deadline();
-        let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
+        let last_index = self.log.last_index();
+        let last_term = self.log.last_term();
         for to in self.other_voters() {
             self.send(to, MessageBody::Vote { last_index, last_term, is_transfer });
         }

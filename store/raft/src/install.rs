@@ -115,7 +115,8 @@ impl Node {
         if leader == self.config.id {
             return;
         }
-        let (index, wanted) = (incoming.snapshot.index(), incoming.wanted());
+        let index = incoming.snapshot.index();
+        let wanted = incoming.wanted();
         let round = self.acceptance.round;
         self.send(leader, MessageBody::SnapshotReply { round, index, wanted });
     }
@@ -130,7 +131,9 @@ impl Node {
         let Some(transfer) = progress.transfer_mut() else { return };
         let sends_probe = transfer.take_probe() || is_due;
         let read = transfer.take_read(max_bytes);
-        let (to, snapshot, offset) = (*to, transfer.snapshot.clone(), transfer.offset);
+        let to = *to;
+        let snapshot = transfer.snapshot.clone();
+        let offset = transfer.offset;
         if let Some(length) = read {
             let index = snapshot.index();
             self.effects.push(Effect::ReadSnapshotChunk { to, index, offset, length });

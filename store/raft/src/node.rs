@@ -247,7 +247,9 @@ impl Node {
     }
 
     fn announce(&mut self) {
-        let (term, role, leader) = (self.hard_state.term, self.role(), self.leader);
+        let term = self.hard_state.term;
+        let role = self.role();
+        let leader = self.leader;
         if self.announced != (term, role, leader) {
             self.announced = (term, role, leader);
             self.effects.push(Effect::RoleChanged { term, role, leader });

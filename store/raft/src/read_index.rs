@@ -165,7 +165,8 @@ impl Node {
     }
 
     pub(crate) fn answer_reads(&mut self) {
-        let (confirmed, applied) = (self.reads.confirmed, self.applied);
+        let confirmed = self.reads.confirmed;
+        let applied = self.applied;
         let skips_apply_wait = self.config.defects.has(Defect::ReadIndexNotWaitingApply);
         let is_ready =
             |read: &WaitingRead| read.round <= confirmed && (skips_apply_wait || read.index <= applied);

@@ -104,7 +104,8 @@ impl Node {
                 self.send(from, MessageBody::AppendReply { round: 0, outcome: Err(rejection) });
             }
             MessageBody::InstallSnapshot { snapshot, .. } => {
-                let (index, wanted) = (snapshot.index(), Wanted::Nothing);
+                let index = snapshot.index();
+                let wanted = Wanted::Nothing;
                 self.send(from, MessageBody::SnapshotReply { round: 0, index, wanted });
             }
             _ => {}

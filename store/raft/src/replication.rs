@@ -218,14 +218,16 @@ impl Node {
             let Some(prev_term) = self.log.term_at(prev_index) else { return };
             let mut entries = Vec::new();
             if with_entries {
-                let (max_entries, max_bytes) = (self.config.max_batch_entries, self.config.max_batch_bytes);
+                let max_entries = self.config.max_batch_entries;
+                let max_bytes = self.config.max_batch_bytes;
                 entries = self.log.slice(progress.next, max_entries, max_bytes);
                 progress.sent_up_to(LogIndex(prev_index.0 + entries.len() as u64));
             }
             if self.config.defects.has(Defect::PartialPartitionStuckLeader) {
                 progress.contact_ms = self.now_ms; // Defect: sending counts as contact.
             }
-            let (to, round) = (*to, leadership.round);
+            let to = *to;
+            let round = leadership.round;
             self.send(to, MessageBody::Append { prev_index, prev_term, entries, commit: self.commit, round });
             is_due = false;
         }

@@ -67,7 +67,8 @@ impl Node {
     }
 
     pub(crate) fn on_snapshot_stored(&mut self, snapshot: Snapshot) -> Result<(), Halted> {
-        let (index, term) = (snapshot.index(), snapshot.term());
+        let index = snapshot.index();
+        let term = snapshot.term();
         if index >= INDEX_LIMIT || index.0 == 0 || snapshot.length_bytes == 0 {
             return self.invariant_violated(format!(
                 "the driver reported an impossible snapshot as durable: {} bytes at entry {index}",
@@ -99,7 +100,8 @@ impl Node {
 
     /// Installs a durable snapshot that is ahead of the commit index.
     pub(crate) fn install(&mut self, snapshot: Snapshot) -> Result<(), Halted> {
-        let (index, term) = (snapshot.index(), snapshot.term());
+        let index = snapshot.index();
+        let term = snapshot.term();
         let agrees = if self.config.defects.has(Defect::SnapshotInstallKeepsLog) {
             self.log.last_index() >= index
         } else {

@@ -136,7 +136,8 @@ fn run_ctl(arguments: CtlArguments) -> Exit {
 
 async fn serve(options: &ServerOptions) -> Exit {
     let node = options.raft.id.0;
-    let (version, data_dir) = (env!("CARGO_PKG_VERSION"), options.data_dir.display().to_string());
+    let version = env!("CARGO_PKG_VERSION");
+    let data_dir = options.data_dir.display().to_string();
     let defects: Vec<&str> = options.raft.defects.iter().map(|defect| defect.name()).collect();
     info!(target: TARGET, event = "starting", node, version, data_dir, defects = defects.join(","), "starting");
     let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));

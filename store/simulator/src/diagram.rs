@@ -80,7 +80,8 @@ fn violation(simulated: &Simulated) -> (u64, String) {
 
 /// Draws the messages before the first violation, with the same times and process names as the report.
 fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
-    let (trace, history) = (&simulated.trace, &simulated.history);
+    let trace = &simulated.trace;
+    let history = &simulated.history;
     let (violated_ns, what) = violation(simulated);
     let mut processes: BTreeMap<usize, &Process> = BTreeMap::new();
     for event in history.events().iter().rev().filter(|event| event.time_ns <= violated_ns) {
@@ -139,7 +140,8 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
         is_routine,
     });
     let calls = trace.calls.iter().filter_map(|call| {
-        let (client, node) = (line_of(call.client)?, clients + call.node);
+        let client = line_of(call.client)?;
+        let node = clients + call.node;
         Some(Arrow {
             from: if call.is_reply { node } else { client },
             to: if call.is_reply { client } else { node },
@@ -208,8 +210,9 @@ pub fn of_scenario(scenario: &Scenario, defects: &[String], scenario_run: &Scena
         _ => format!("{} with {}", scenario.name, defects.join(", ")),
     };
     let clients: Vec<usize> = (0..scenario.clients()).collect();
-    let (nodes, threads, Simulated { trace, history, .. }) =
-        (scenario.nodes(), clients.len(), &scenario_run.simulated);
+    let nodes = scenario.nodes();
+    let threads = clients.len();
+    let Simulated { trace, history, .. } = &scenario_run.simulated;
     let mut diagram = of_run(&title, &Run { nodes, threads, clients: &clients, trace, history });
     diagram.spans = spans(threads, &scenario_run.intervals);
     svg(&diagram, Window::whole(MESSAGES_DRAWN))

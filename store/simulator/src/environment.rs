@@ -20,8 +20,8 @@ const SHORT_LOG_CHUNK_BYTES: u64 = 64 * 1024;
 /// Samples a duration within `bounds`, given in units of `unit_ns`. Unless the bounds are equal, one sample in 100 is instead an outlier,
 /// between the upper bound and ten times that bound.
 pub(crate) fn duration_ns(bounds: (u64, u64), unit_ns: u64, rng: &mut labrys_seed::Rng) -> u64 {
-    let (shortest, longest) =
-        (bounds.0.saturating_mul(unit_ns), bounds.1.max(bounds.0).saturating_mul(unit_ns));
+    let shortest = bounds.0.saturating_mul(unit_ns);
+    let longest = bounds.1.max(bounds.0).saturating_mul(unit_ns);
     if shortest == longest {
         return shortest;
     }

@@ -355,11 +355,13 @@ impl World {
         }
         let (name, settled) = &large[self.rng.random_range(0..large.len())];
         if fault == DiskFault::FlipBit {
-            let (offset, bit) = (self.rng.random_range(0..*settled), self.rng.random_range(0..8_u8));
+            let offset = self.rng.random_range(0..*settled);
+            let bit = self.rng.random_range(0..8_u8);
             return self.nodes[node].disk.corrupt(name, |bytes| bytes[offset] ^= 1 << bit);
         }
         let chunks = settled / CHUNK_BYTES;
-        let (one, other) = (self.rng.random_range(0..chunks), self.rng.random_range(0..chunks));
+        let one = self.rng.random_range(0..chunks);
+        let other = self.rng.random_range(0..chunks);
         self.nodes[node].disk.corrupt(name, |bytes| {
             let at = |chunk: usize| chunk * CHUNK_BYTES..(chunk + 1) * CHUNK_BYTES;
             match fault {
@@ -367,7 +369,8 @@ impl World {
                 // A chunk's first content is zeros.
                 DiskFault::StaleChunk => bytes[at(one)].fill(0),
                 _ => {
-                    let (first, second) = (bytes[at(one)].to_vec(), bytes[at(other)].to_vec());
+                    let first = bytes[at(one)].to_vec();
+                    let second = bytes[at(other)].to_vec();
                     bytes[at(one)].copy_from_slice(&second);
                     bytes[at(other)].copy_from_slice(&first);
                 }
@@ -393,7 +396,8 @@ impl World {
 
     fn note_affected_messages(&mut self, id: u64, resolved: &Fault<Nodes>, hits: &MessageCounts) {
         for ((from, to), messages) in hits {
-            let (from, to) = (self.name_of(*from), self.name_of(*to));
+            let from = self.name_of(*from);
+            let to = self.name_of(*to);
             let effect = match resolved {
                 Fault::Partition(_) => Effect::PacketsDropped { from, packets: *messages, bytes: 0 },
                 _ => Effect::MessagesAffected { messages: *messages },

@@ -127,8 +127,10 @@ impl World {
 
     fn begin_request(&mut self, client: usize, request: Request) {
         let Some(InFlight { process, deadline_ms, .. }) = &self.clients[client].in_flight else { return };
-        let (process, deadline_ms) = (*process, *deadline_ms);
-        let (now_ms, seed) = (self.now_ms(), self.config.seed.fork("workload"));
+        let process = *process;
+        let deadline_ms = *deadline_ms;
+        let now_ms = self.now_ms();
+        let seed = self.config.seed.fork("workload");
         let logic = self.clients[client].logic_of(process, &self.addresses, &self.client_options, seed);
         let mut actions = Vec::new();
         logic.begin(now_ms, request, deadline_ms, &mut actions);

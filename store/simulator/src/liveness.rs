@@ -59,7 +59,8 @@ pub(crate) fn wait_for_full_membership(world: &mut World, recovery_ns: u64) -> R
 
 /// Removes `node` from the cluster until [`Operator::removed`](crate::members::Operator::removed) is cleared.
 fn remove(world: &mut World, node: usize) -> Result<(), Ended> {
-    let (id, name) = (world.nodes[node].id(), world.nodes[node].name.clone());
+    let id = world.nodes[node].id();
+    let name = world.nodes[node].name.clone();
     world.operator.removed = Some(node);
     world.change_members(MembershipChange::Remove, &[node]);
     let is_removed = |world: &World| world.certain_membership().is_some_and(|members| !members.contains(id));
@@ -70,7 +71,8 @@ fn remove(world: &mut World, node: usize) -> Result<(), Ended> {
 fn keeps_a_leader(world: &mut World, message: &str) -> Result<(), Ended> {
     let stable_ns = u64::from(InboundCut::STABLE_FAILOVER_TIMES) * world.election_timeout_ns();
     let newest_leader = |world: &World| world.leading().first().copied();
-    let (since_ns, seen) = (Cell::new(world.now_ns), Cell::new(newest_leader(world)));
+    let since_ns = Cell::new(world.now_ns);
+    let seen = Cell::new(newest_leader(world));
     wait(world, timeout_ns(world), message, |world| {
         let leader = newest_leader(world);
         if leader.is_none() || leader != seen.replace(leader) {
@@ -123,7 +125,8 @@ impl World {
     fn begin_probe(&mut self) {
         let probe = self.clients.len();
         self.clients.push(ClientThread::new(probe));
-        let (now_ms, seed) = (self.now_ms(), self.config.seed.fork("probe").fork_index(probe as u64));
+        let now_ms = self.now_ms();
+        let seed = self.config.seed.fork("probe").fork_index(probe as u64);
         let mut actions = Vec::new();
         let logic = self.clients[probe].logic_of(u64::MAX, &self.addresses, &ClientOptions::default(), seed);
         let request = Request::Write(Operation::put("labrys-probe", "alive"));

@@ -95,7 +95,8 @@ impl World {
     pub(crate) fn reply_to_operator(&mut self, node: usize, reply: &Reply) {
         self.trace.record_operator_reply(self.now_ns, node, reply);
         let Reply::Ok(Success::Transferred { leader }) = reply else { return };
-        let (from, to) = (self.nodes[node].name.clone(), self.nodes[position(*leader)].name.clone());
+        let from = self.nodes[node].name.clone();
+        let to = self.nodes[position(*leader)].name.clone();
         let is_transfer = |fault: &Fault<Nodes>| {
             matches!(fault, Fault::Membership { change: MembershipChange::Transfer, .. })
         };
@@ -126,11 +127,14 @@ impl World {
         if membership.is_joint() {
             return;
         }
-        let (mut promote, mut remove, mut demote) = (Vec::new(), Vec::new(), Vec::new());
+        let mut promote = Vec::new();
+        let mut remove = Vec::new();
+        let mut demote = Vec::new();
         // Keep a majority of all nodes as voters.
         let mut removable = membership.voters.len().saturating_sub(self.nodes.len() / 2 + 1);
         for id in membership.members() {
-            let (node, is_voter) = (position(id), membership.is_voter(id));
+            let node = position(id);
+            let is_voter = membership.is_voter(id);
             let is_present = self.nodes[node].id() == id;
             let desired_status = if is_present { self.desired_status(node) } else { MemberStatus::Out };
             let list = match desired_status {
@@ -183,7 +187,8 @@ impl World {
     pub(crate) fn certain_membership(&self) -> Option<Membership> {
         let (_, leader) = *self.leading().first()?;
         let replica = &self.nodes[leader].process.as_ref()?.replica;
-        let (raft, membership) = (replica.raft().status(), replica.raft().membership());
+        let raft = replica.raft().status();
+        let membership = replica.raft().membership();
         let follows = |voter: &&NodeId| {
             let expected = (**voter, raft.term, raft.leader);
             self.statuses().any(|(_, status)| (status.id, status.term, status.leader) == expected)
@@ -206,7 +211,8 @@ impl World {
     /// Records status changes as evidence for the membership faults that target those nodes.
     fn note_members(&mut self, membership: &Membership) {
         for (node, before) in self.operator.statuses.iter_mut().enumerate() {
-            let (id, name) = (self.nodes[node].id(), &self.nodes[node].name);
+            let id = self.nodes[node].id();
+            let name = &self.nodes[node].name;
             let after = if membership.is_voter(id) {
                 format!("voter {id}")
             } else if membership.is_learner(id) {

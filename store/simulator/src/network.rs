@@ -148,10 +148,12 @@ impl Delivery {
     /// Applies `fault`, which began `elapsed_ms` ago. Returns whether it affected the message.
     fn degrade(&mut self, fault: LinkFault, elapsed_ms: u64, rng: &mut Rng) -> bool {
         let mut happens = |permille: u16| permille > 0 && rng.random_range(0..1000) < permille;
-        let (lost, duplicated) = (happens(fault.loss_permille), happens(fault.duplicate_permille));
+        let lost = happens(fault.loss_permille);
+        let duplicated = happens(fault.duplicate_permille);
         let late = happens(fault.reorder_permille);
         // The receiver's kernel drops corrupt packets, and a message that triggers a connection reset is lost too.
-        let (corrupted, reset) = (happens(fault.corrupt_permille), happens(fault.reset_permille));
+        let corrupted = happens(fault.corrupt_permille);
+        let reset = happens(fault.reset_permille);
         self.copies = if lost || corrupted || reset { 0 } else { self.copies * (1 + u32::from(duplicated)) };
         self.reset |= reset;
         self.reordered |= late || duplicated;

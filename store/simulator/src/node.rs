@@ -143,7 +143,8 @@ impl SimulatedNode {
         self.disk.start_process();
         self.apply_disk_faults();
         self.options.raft.incarnation = self.incarnation;
-        let (log, snapshots) = (Box::new(self.disk.clone()), Box::new(self.disk.clone()));
+        let log = Box::new(self.disk.clone());
+        let snapshots = Box::new(self.disk.clone());
         let restored = catch_panic(|| restore(log, snapshots, &self.options, false))?;
         let Restored { wal, replica, applier, store, .. } =
             restored.map_err(|error| ExitCause::disk_error("does not start", error))?;

@@ -111,7 +111,8 @@ pub fn run(run: &Config, budget: Budget<'_>, is_traced: bool) -> Result<Simulate
 
 /// Returns a function from node ID to that node's server options.
 pub(crate) fn node_options(config: &Config) -> Result<impl Fn(u64) -> ServerOptions, ConfigError> {
-    let (options, seed) = (store_options(config)?, config.test.seed.fork("store"));
+    let options = store_options(config)?;
+    let seed = config.test.seed.fork("store");
     Ok(move |id| {
         let mut options = options.clone();
         (options.raft.id, options.raft.seed) = (NodeId(id), seed.fork_index(id).0);

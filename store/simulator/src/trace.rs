@@ -90,7 +90,8 @@ impl Trace {
         reply: Option<&Reply>,
     ) {
         if self.is_kept {
-            let (is_reply, label) = (reply.is_some(), reply.map(label_of_reply).unwrap_or_default());
+            let is_reply = reply.is_some();
+            let label = reply.map(label_of_reply).unwrap_or_default();
             self.calls.push(TracedCall { sent_ns, arrived_ns, client, node, is_reply, label });
         }
     }

@@ -38,7 +38,8 @@ impl World {
         if self.now_ms() >= deadline_ms {
             return self.complete(client, watch_ended("nothing came in time"));
         }
-        let (node, client_endpoint) = (watch.node % self.nodes.len(), self.nodes.len());
+        let node = watch.node % self.nodes.len();
+        let client_endpoint = self.nodes.len();
         let is_cut = self.network.loses(client_endpoint, node) || self.network.loses(node, client_endpoint);
         let machine = &self.nodes[node];
         let process = if machine.is_running() && !is_cut { machine.process.as_ref() } else { None };

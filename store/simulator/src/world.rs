@@ -579,7 +579,8 @@ impl World {
 
     /// Kills the process on `node`, optionally with a power loss. Its waiting clients see their connections close.
     pub(crate) fn kill(&mut self, node: usize, power: Option<PowerLoss>) {
-        let (rng, is_exact) = (&mut self.rng, self.is_exact);
+        let rng = &mut self.rng;
+        let is_exact = self.is_exact;
         let mut choose = |limit: u64| if is_exact { 0 } else { rng.random_range(0..=limit) };
         let requesters = self.nodes[node].kill(&mut choose);
         if let Some(loss) = power {

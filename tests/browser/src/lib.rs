@@ -39,8 +39,8 @@ impl Browser {
         let mut command = Command::new("sh");
         command.args(["-c", START, "sh", &format!("--user-data-dir={}", profile.path().display())]);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell");
-        let (output, (sender, messages)) =
-            (BufReader::new(process.stdout.take().expect("a pipe")), channel());
+        let output = BufReader::new(process.stdout.take().expect("a pipe"));
+        let (sender, messages) = channel();
         std::thread::spawn(move || {
             let mut parsed = output.split(0).map_while(|bytes| serde_json::from_slice(&bytes.ok()?).ok());
             parsed.try_for_each(|message| sender.send(message))
@@ -163,7 +163,8 @@ impl Browser {
         let place = self.evaluate(&format!("{element}.getClientRects()[0].toJSON()"));
         let centre = |start: &str, length: &str| Some(place[start].as_f64()? + place[length].as_f64()? / 2.0);
         for kind in ["mousePressed", "mouseReleased"] {
-            let (x, y) = (centre("x", "width"), centre("y", "height"));
+            let x = centre("x", "width");
+            let y = centre("y", "height");
             self.call(
                 "Input.dispatchMouseEvent",
                 json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 1 }),

@@ -135,7 +135,7 @@ impl Object for Set {
     }
 
     fn preloaded(&self, draw: &mut Draw) -> (Set, Data) {
-        let members = BTreeSet::from_iter(draw.old_values(2));
+        let members: BTreeSet<_> = draw.old_values(2).into_iter().collect();
         (Set { members: members.clone(), ..*self }, Data::list(members))
     }
 

@@ -180,7 +180,7 @@ impl Object for Leases {
         if f == "grant" || self.is_live.is_empty() {
             return Call::new("grant", Data::Int(1));
         }
-        let lease = Data::Int(draw.pick(&Vec::from_iter(self.is_live.keys().copied())));
+        let lease = Data::Int(draw.pick(&self.is_live.keys().copied().collect::<Vec<_>>()));
         match f {
             "read" => Call::new(f, Data::Nil),
             "put" => Call::new(f, Data::list([lease, draw.value()])),

@@ -97,7 +97,7 @@ impl Store {
         let is_on_key = |operation: &&Operation| {
             operation.call.key.as_ref() == Some(key) && operation.call.fields.is_empty()
         };
-        let mut values = register_values(&Vec::from_iter(operations.iter().copied().filter(is_on_key)));
+        let mut values = register_values(&operations.iter().copied().filter(is_on_key).collect::<Vec<_>>());
         for item in operations.iter().filter_map(|operation| operation.outcome.result()).flat_map(Data::items)
         {
             if let [.., of, value] = item.items()

@@ -93,7 +93,9 @@ impl Object for SessionRegister {
         }
         let (outcome, value) = access(self.versions.last().unwrap(), call);
         let mut next = self.clone();
-        next.versions.extend(outcome.is_ok().then_some(value));
+        if outcome.is_ok() {
+            next.versions.push(value);
+        }
         let latest = next.versions.len() - 1;
         vec![(outcome, next.seen_by(process, latest))]
     }
@@ -183,7 +185,7 @@ impl Object for VersionedRegister {
     fn answers(&self, _: usize, call: &Call) -> Vec<(Outcome, VersionedRegister)> {
         let [condition, written, read] = self.fields();
         let stamped =
-            |name, state: &VersionedRegister| Vec::from_iter(state.stamp().map(|stamp| (name, stamp)));
+            |name, state: &VersionedRegister| state.stamp().map(|stamp| (name, stamp)).collect::<Vec<_>>();
         let is_rejected =
             call.field(condition).is_some_and(|expected| Some(expected) != self.stamp().as_ref())
                 || call.field("if_absent").is_some() && !self.value.is_nil();
@@ -204,7 +206,8 @@ impl Object for VersionedRegister {
 
     fn preloaded(&self, draw: &mut Draw) -> (VersionedRegister, Data) {
         let is_first = draw.start == Start::Given && self.scheme == Scheme::Versions;
-        let (value, changes) = (draw.old_value(), if is_first { 0 } else { 1 + draw.below(3) });
+        let value = draw.old_value();
+        let changes = if is_first { 0 } else { 1 + draw.below(3) };
         (self.holding(value.clone(), changes), value)
     }
 
@@ -277,7 +280,8 @@ impl Object for Accounts {
         if draw.chance(0.5) {
             return Call::new("read", Data::Nil);
         }
-        let (from, amount) = (draw.below(2), Data::count(1 + draw.below(3)));
+        let from = draw.below(2);
+        let amount = Data::count(1 + draw.below(3));
         let fields = [("from", self.names.key(from)), ("to", self.names.key(1 - from)), ("amount", amount)];
         Call::new("transfer", Data::record(fields))
     }
@@ -286,7 +290,8 @@ impl Object for Accounts {
         let Data::Map(fields) = &call.argument else {
             return vec![(Outcome::of(self.snapshot()), self.clone())];
         };
-        let (from, amount) = (&fields[0].1, fields[2].1.int());
+        let from = &fields[0].1;
+        let amount = fields[2].1.int();
         let moved = if *from == self.names.key(0) { amount } else { -amount };
         let [first, second] = self.balances;
         vec![(Outcome::DONE, Accounts { balances: [first - moved, second + moved], ..*self })]
@@ -299,7 +304,8 @@ impl Object for Accounts {
 
     fn initial_states(&self, operations: &[&Operation]) -> Vec<Accounts> {
         let Some(Data::Map(read)) = results(operations, "read").pop() else { return vec![self.clone()] };
-        let (first, second) = (read[0].1.int(), read[1].1.int());
+        let first = read[0].1.int();
+        let second = read[1].1.int();
         (-40..=40).map(|moved| Accounts { balances: [first + moved, second - moved], ..*self }).collect()
     }
 }

@@ -46,7 +46,7 @@ fn removing_a_column_never_creates_a_violation() {
     let mut tally = Tally::default();
     for sample in generated(&amount).iter().chain(&corpus()).filter(|sample| sample.is_valid) {
         let Some(sheet) = sample.sheet() else { continue };
-        let mut columns = Vec::from_iter(sheet.columns());
+        let mut columns: Vec<_> = sheet.columns().into_iter().collect();
         columns.retain(|column| !is_exempt(sample, &sheet, column));
         for column in if sample.generated.is_some() { columns } else { sample.some(2, columns) } {
             let text = sheet.edited(|row| row.retain(|cell| cell.name != column));

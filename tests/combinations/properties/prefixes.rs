@@ -36,7 +36,8 @@ fn has_read_the_future(operations: &[Operation], now: usize) -> bool {
 
 /// Returns the file as it was after each event, if its style can express that.
 fn prefixes_in_time(generated: &Generated) -> Vec<Edit> {
-    let (all, mut edits) = (&generated.history.operations, Vec::new());
+    let all = &generated.history.operations;
+    let mut edits = Vec::new();
     for now in all.iter().flat_map(|operation| [Some(operation.start), operation.end]).flatten() {
         let prefix = History {
             operations: recorded_by(all, now),
@@ -62,8 +63,8 @@ fn first_rows(sheet: &Sheet) -> Vec<Edit> {
     let mut edits = Vec::new();
     for count in 1..sheet.rows.len() {
         let (first, rest) = sheet.rows.split_at(count);
-        let (ends, starts) =
-            (times(first, &["end", "return", "time"]), times(rest, &["start", "call", "time"]));
+        let ends = times(first, &["end", "return", "time"]);
+        let starts = times(rest, &["start", "call", "time"]);
         if ends.iter().all(|end| starts.iter().all(|start| end < start)) {
             let text = Sheet { rows: first.to_vec(), ..*sheet }.text();
             edits.push(Edit { description: format!("until row {count}"), text });

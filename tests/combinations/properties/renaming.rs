@@ -15,7 +15,8 @@ const OUTCOMES: &[&str] = &["E42", "conflict", "failed", "reset", "missing", "ac
 const OUTCOME_COLUMNS: &[&str] = &["type", "kind", "status", "error"];
 
 fn renamed_fields(sample: &Sample, sheet: &Sheet) -> Vec<Edit> {
-    let (columns, mut rng) = (sheet.columns(), sample.rng());
+    let columns = sheet.columns();
+    let mut rng = sample.rng();
     let unused: Vec<&str> = FIELDS.iter().copied().filter(|name| !columns.contains(name)).collect();
     let rename = |old: &str| {
         let new = *unused.choose(&mut rng).unwrap();
@@ -36,7 +37,8 @@ fn is_exempt(sample: &Sample, row: &[Cell], cell: &Cell) -> bool {
 }
 
 fn renamed_outcomes(sample: &Sample, sheet: &Sheet) -> Vec<Edit> {
-    let (mut outcomes, mut rng) = (BTreeSet::new(), sample.rng());
+    let mut outcomes = BTreeSet::new();
+    let mut rng = sample.rng();
     for row in &sheet.rows {
         let is_outcome =
             |cell: &&Cell| cell.is(OUTCOME_COLUMNS) && !cell.text.is_empty() && !is_exempt(sample, row, cell);

@@ -86,8 +86,10 @@ pub fn generated(amount: &Amount) -> Vec<Sample> {
         let count =
             if subject.level.is_none() { amount.histories_per_model } else { amount.histories_per_level };
         for seed in seeds(&subject, count) {
-            let (name, mut results) = (subject.name(), Results::default());
-            let (origin, random) = (format!("{name}/{seed}"), Seed(seed as u64).fork(&name));
+            let name = subject.name();
+            let mut results = Results::default();
+            let origin = format!("{name}/{seed}");
+            let random = Seed(seed as u64).fork(&name);
             let start = subject.starts[(seed + name.len()) % subject.starts.len()];
             let is_valid = !amount.has_invalid || (seed + name.len()).is_multiple_of(2);
             let Some(case) =
@@ -121,7 +123,8 @@ pub fn generated(amount: &Amount) -> Vec<Sample> {
 pub fn corpus() -> Vec<Sample> {
     let corpus = fs::read_to_string(root().join("tests/corpus/verdicts.txt")).unwrap();
     let lines: Vec<&str> = corpus.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-    let (mut files, mut samples) = (BTreeMap::new(), Vec::new());
+    let mut files = BTreeMap::new();
+    let mut samples = Vec::new();
     for case in lines.chunk_by(|_, next| !next.starts_with("== ") && !next.starts_with("-- ")) {
         let Some((arguments, expected)) = case[0][3..].split_once(" => ") else { continue };
         let mut options: Words = arguments.split(' ').map(str::to_owned).collect();
@@ -133,7 +136,9 @@ pub fn corpus() -> Vec<Sample> {
             && !arguments.contains(" | ")
             && only().is_none_or(|only| only == path)
         {
-            let (origin, text, is_valid) = (path.clone(), text.clone(), code == "0");
+            let origin = path.clone();
+            let text = text.clone();
+            let is_valid = code == "0";
             samples.push(Sample { origin, path, text, options, is_valid, generated: None });
         }
     }
@@ -167,7 +172,8 @@ impl Tally {
     }
 
     pub fn fail(&mut self, sample: &Sample, edit: &Edit, evidence: &str) {
-        let (Sample { origin, path, .. }, Edit { description, text }) = (sample, edit);
+        let Sample { origin, path, .. } = sample;
+        let Edit { description, text } = edit;
         self.failures
             .push(format!("FAILED LABRYS_COMBINATION={origin}: {path} {description}\n{text}{evidence}"));
     }

@@ -38,7 +38,8 @@ pub fn word_of<'r>(row: &'r [Cell], names: &[&str]) -> Option<&'r str> {
 
 /// Splits `text` at the separators that are outside of quotes and brackets.
 fn split<'t>(text: &'t str, separators: &str) -> Vec<&'t str> {
-    let (mut depth, mut is_quoted) = (0, false);
+    let mut depth = 0;
+    let mut is_quoted = false;
     let is_separator = |c: char| {
         match c {
             '"' => is_quoted = !is_quoted,

@@ -152,11 +152,14 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         let is_seen = |operation: &&Operation| {
             operation.completion().kind() != EventKind::Fail || include.contains(&Include::Failed)
         };
-        let (mut calls, mut call_of, mut spans) = (Vec::new(), FxHashMap::default(), Vec::new());
+        let mut calls = Vec::new();
+        let mut call_of = FxHashMap::default();
+        let mut spans = Vec::new();
         let mut by_members: FxHashMap<String, u32> = FxHashMap::default();
         for &operation in operations.iter().filter(is_seen) {
             let call = *by_members.entry(wire::members(&operation, include)).or_insert_with_key(|members| {
-                let (members, was_accepted) = (members.clone(), AtomicBool::new(false));
+                let members = members.clone();
+                let was_accepted = AtomicBool::new(false);
                 calls.push(Call { operation, members, is_read_only: false, partition: 0, was_accepted });
                 calls.len() as u32 - 1
             });
@@ -174,7 +177,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         }
         let others = (1..rayon::current_num_threads().min(MAX_PROCESSES)).map(|_| None);
         let servers = std::iter::once(Some(first)).chain(others).map(Mutex::new).collect();
-        let (has_branched, stop) = (AtomicBool::new(false), OnceLock::new());
+        let has_branched = AtomicBool::new(false);
+        let stop = OnceLock::new();
         Ok(ProgramModel { program, budget, calls, call_of, partitions, servers, has_branched, stop })
     }
 
@@ -273,7 +277,8 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
         let mut steps: Vec<(u32, u32)> =
             transitions.values().flat_map(Transitions::steps).step_by(stride.max(1)).collect();
         steps.sort_unstable_by(|a, b| b.cmp(a));
-        let (started, mut rest) = (Instant::now(), &steps[..]);
+        let started = Instant::now();
+        let mut rest = &steps[..];
         let is_over =
             |rest: &[(u32, u32)]| steps.len() - rest.len() >= RECHECKED.0 && started.elapsed() > time;
         while !(rest.is_empty() || is_over(rest) || is_past(&self.budget, Duration::ZERO)) {

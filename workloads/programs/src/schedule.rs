@@ -164,7 +164,8 @@ mod tests {
                     completed_at: Some(invoked_at + rng.random_range(0..longest)),
                 });
             }
-            let (schedule, mut place) = (Schedule::new(&spans), Place::default());
+            let schedule = Schedule::new(&spans);
+            let mut place = Place::default();
             while let Some(first_end) = spans.iter().filter_map(|span| span.completed_at).min() {
                 let expected = spans.iter().filter(|span| span.invoked_at <= first_end).map(|span| span.call);
                 let mut found: Vec<u32> = schedule.window(place, 0).map(|rank| schedule.call(rank)).collect();

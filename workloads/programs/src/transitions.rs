@@ -188,7 +188,8 @@ impl Transitions {
 
     /// Adds the steps that are neither known nor planned, as far as the limits allow.
     fn add_row(&mut self, plan: &mut Plan, source: Source, calls: &[u32], guess: Option<Guess>) {
-        let (start, row) = (plan.steps.len(), self.rows.len() as u32);
+        let start = plan.steps.len();
+        let row = self.rows.len() as u32;
         let end = plan.limits.total.min(start + 1 + plan.limits.spare);
         for &call in calls {
             if plan.steps.len() >= end {
@@ -217,7 +218,8 @@ impl Transitions {
     }
 
     fn guess_ahead(&mut self, plan: &mut Plan, state: u32, mut place: Place) {
-        let (mut source, mut row_start) = (Source::State(state), 0);
+        let mut source = Source::State(state);
+        let mut row_start = 0;
         for _ in 0..plan.limits.total {
             let Some(rank) = self.schedule.window(place, 0).next() else { return };
             if !self.can_afford(plan, Guess::Ahead) {
@@ -319,7 +321,7 @@ mod tests {
                 invoked_at: 2 * u64::from(call),
                 completed_at: Some(end(call.into())),
             };
-            let transitions = Transitions::new(&Vec::from_iter((0..calls).map(span)));
+            let transitions = Transitions::new(&(0..calls).map(span).collect::<Vec<_>>());
             Lists {
                 transitions,
                 lists: vec![Vec::new()],
@@ -362,7 +364,7 @@ mod tests {
                 let next = self.step(state, call);
                 self.try_all_orders(
                     next,
-                    &Vec::from_iter(calls.iter().copied().filter(|&other| other != call)),
+                    &calls.iter().copied().filter(|&other| other != call).collect::<Vec<_>>(),
                 );
             }
         }

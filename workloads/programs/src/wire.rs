@@ -54,7 +54,7 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
         .iter()
         .filter(|field| include.contains(&Include::Process) || !is_routing(field));
     for (name, fields) in
-        [("fields", Vec::from_iter(operation.fields())), ("result_fields", returned.collect())]
+        [("fields", operation.fields().iter().collect::<Vec<_>>()), ("result_fields", returned.collect())]
     {
         if !fields.is_empty() {
             let _ = write!(out, r#","{name}":"#);

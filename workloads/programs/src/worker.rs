@@ -106,7 +106,8 @@ impl<'p> Worker<'p> {
         request: String,
         items: usize,
     ) -> Result<Result<T, Failure>, Stop> {
-        let (process, timeout) = (self.process.as_mut().map_err(|stop| stop.clone())?, self.program.timeout);
+        let process = self.process.as_mut().map_err(|stop| stop.clone())?;
+        let timeout = self.program.timeout;
         // Many slow steps in one request must not look like one that hangs.
         let deadline = Instant::now() + timeout + timeout / 100 * (items.saturating_sub(1) as u32);
         let is_late = || is_past(&self.budget, OVERTIME);
@@ -134,7 +135,8 @@ impl<'p> Worker<'p> {
         &mut self,
         steps: impl ExactSizeIterator<Item = (Source, u64)>,
     ) -> Result<Result<Vec<Vec<u32>>, Failure>, Stop> {
-        let (count, started) = (steps.len(), Instant::now());
+        let count = steps.len();
+        let started = Instant::now();
         let mut request = r#"{"request":"step","steps":"#.to_owned();
         wire::list(&mut request, ['[', ']'], steps.enumerate(), |out, (position, (source, id))| {
             // Writing to a `String` cannot fail.

@@ -239,7 +239,8 @@ impl Client {
 
     fn request(&mut self, previous: Option<&History>) -> Result<Next, Failure> {
         let Shared { program, process, options, .. } = &*self.session.0;
-        let (phase, client) = (self.phase.name(), self.number);
+        let phase = self.phase.name();
+        let client = self.number;
         // Only 53 bits of the seed are sent, because many languages parse JSON integers as doubles.
         let Seed(seed) = options.seed.fork(phase).fork_index(client as u64);
         let mut request =
@@ -275,7 +276,8 @@ impl Client {
 /// Returns a history that consists of one operation.
 fn as_history(op: &Op, completion: &Event) -> History {
     let completion = Event { index: 1, ..completion.clone() };
-    let (value, details) = (op.value.clone(), Details::new(None, op.fields.clone()));
+    let value = op.value.clone();
+    let details = Details::new(None, op.fields.clone());
     History::from_validated(vec![
         Event { index: 0, kind: EventKind::Invoke, value, details, ..completion.clone() },
         completion,

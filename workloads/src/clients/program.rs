@@ -285,7 +285,8 @@ impl Client for ProgramClient {
             // The program may have sent the operation before it failed.
             Ok((_, Err(problem))) => Outcome::Info { error: error("client-failed", &problem) },
             Err(_) => {
-                let (idle, late_failure) = (self.idle.clone(), self.late_failure.clone());
+                let idle = self.idle.clone();
+                let late_failure = self.late_failure.clone();
                 tokio::spawn(async move {
                     match tokio::time::timeout(LATE_REPLY_TIMEOUT, pending).await {
                         // Discard the late reply and return the program to the pool.

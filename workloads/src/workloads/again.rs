@@ -22,7 +22,8 @@ impl Kinds {
     }
 
     pub fn record(&self, event: &Event) {
-        let (kind, mut kinds) = (operation_kind(&event.f, &event.value), self.lock());
+        let kind = operation_kind(&event.f, &event.value);
+        let mut kinds = self.lock();
         if !kinds.contains(kind) {
             kinds.insert(kind.to_owned());
         }

@@ -170,7 +170,8 @@ impl FinalPhase {
     }
 
     fn generator(self) -> BoxGenerator {
-        let (this, mut last_progress) = (self.clone(), None);
+        let this = self.clone();
+        let mut last_progress = None;
         let rounds = cycle(move |_| {
             let (progress, is_overdue) = {
                 let shared = this.lock();

@@ -53,8 +53,8 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let keys = Arc::default();
     let logs =
         options.on_keys(NAME, &keys, |_, seed: Seed, _| Log { rng: seed.rng(), produced: 0, end: 0 }.boxed());
-    let (recovery_ns, deadline_ns) =
-        (options.recovery_ms.saturating_mul(1_000_000), Arc::new(OnceLock::new()));
+    let recovery_ns = options.recovery_ms.saturating_mul(1_000_000);
+    let deadline_ns = Arc::new(OnceLock::new());
     let read_all = move |_: &Value| {
         let deadline_ns = Arc::clone(&deadline_ns);
         read_to_end(move |now_ns| now_ns >= *deadline_ns.get_or_init(|| now_ns.saturating_add(recovery_ns)))
@@ -64,7 +64,10 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
 
 /// Produces a last record, and fetches all records up to it.
 fn read_to_end(is_overdue: impl Fn(u64) -> bool + Send + 'static) -> BoxGenerator {
-    let (mut last_offset, mut position, mut attempts, mut late_attempts) = (None, 0, 0, 0);
+    let mut last_offset = None;
+    let mut position = 0;
+    let mut attempts = 0;
+    let mut late_attempts = 0;
     let next = move |now_ns, previous: Option<&Event>| {
         let is_overdue = is_overdue(now_ns);
         if let Some(event) = previous {

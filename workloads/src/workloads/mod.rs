@@ -363,10 +363,12 @@ impl WorkloadOptions {
         used: &Arc<AtomicI64>,
         operations: impl Fn(&Value, Seed, Round) -> BoxGenerator + Clone + Send + 'static,
     ) -> impl Fn(Round) -> BoxGenerator {
-        let (seed, ops_per_key, processes_per_key) =
-            (self.seed.fork(name), self.ops_per_key, self.process_limit());
+        let seed = self.seed.fork(name);
+        let ops_per_key = self.ops_per_key;
+        let processes_per_key = self.process_limit();
         move |round| {
-            let (used, operations) = (Arc::clone(used), operations.clone());
+            let used = Arc::clone(used);
+            let operations = operations.clone();
             let keys = std::iter::from_fn(move || Some(Value::Int(used.fetch_add(1, Ordering::SeqCst))));
             let on_key = move |key: &Value| {
                 let seed = seed.fork_index(key.as_int().unwrap_or(0).cast_unsigned());

@@ -45,7 +45,8 @@ impl OldKeys {
         &self,
         make: impl Fn(Value, i64, Option<&Event>) -> Option<Op> + Copy + Send + 'static,
     ) -> BoxGenerator {
-        let (for_keys, for_attempts) = (self.clone(), self.clone());
+        let for_keys = self.clone();
+        let for_attempts = self.clone();
         let keys = std::iter::once(()).flat_map(move |()| {
             let Seen { keys, working } = &*for_keys.lock();
             let works = |op: Op| working.contains(operation_kind(&op.f, &op.value));
@@ -73,7 +74,9 @@ impl Workload {
     /// Fills in [`Workload::old_keys`].
     pub(crate) fn updating_old_keys(mut self, options: &WorkloadOptions, update: Update) -> Workload {
         let old = OldKeys::default();
-        let (in_main, in_again, in_reads) = (old.clone(), old.clone(), old.clone());
+        let in_main = old.clone();
+        let in_again = old.clone();
+        let in_reads = old.clone();
         let note_keys = move |event: &Event| {
             in_main.lock().keys.extend(keys_of(event).into_iter().map(|key| (key, None)));
         };

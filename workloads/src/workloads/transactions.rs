@@ -150,7 +150,7 @@ const KEYS: Keys = Keys {
                 step
             }
         };
-        transaction(&Vec::from_iter(steps.into_iter().map(harmless)))
+        transaction(&steps.into_iter().map(harmless).collect::<Vec<_>>())
     },
 };
 

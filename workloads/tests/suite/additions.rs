@@ -12,7 +12,8 @@ use crate::support::{by_key, count, run_on_map};
 
 #[test]
 fn the_set_workload_is_one_third_reads_and_adds_unique_elements() {
-    let (set, counter) = (run_on_map("set").0, run_on_map("counter").0);
+    let set = run_on_map("set").0;
+    let counter = run_on_map("counter").0;
     assert!((3_000..3_700).contains(&count(&set, "read")), "{}", count(&set, "read"));
     assert_eq!(count(&counter, "read") + count(&counter, "increment"), 10_000);
     let mut added = BTreeSet::new();

@@ -102,7 +102,8 @@ fn any_takes_the_generator_that_is_ready_first() {
     let every = |f: &str, ms: u32| forever(f).stagger(MILLISECOND * ms, Seed(2)).boxed();
     let both = any(vec![every("slow", 10), every("fast", 2)]);
     let simulated = Simulation::new(9).run(both.time_limit(MILLISECOND * 10_000));
-    let (slow, fast) = (count(&simulated, "slow"), count(&simulated, "fast"));
+    let slow = count(&simulated, "slow");
+    let fast = count(&simulated, "fast");
     assert!(slow.abs_diff(1_000) < 150 && fast.abs_diff(5_000) < 350, "{slow} {fast}");
 }
 

@@ -41,7 +41,8 @@ fn a_key_gets_one_lease_and_one_put_and_is_renewed_three_times_per_ttl() {
     assert!(keys.len() > 20, "{} keys in five minutes", keys.len());
     let mut renewals = 0;
     for (key, events) in &keys {
-        let (grants, puts) = (invoked(events, "grant"), invoked(events, "put"));
+        let grants = invoked(events, "grant");
+        let puts = invoked(events, "put");
         assert_eq!((grants.len(), puts.len()), (1, 1), "key {key}");
         let ttl_ms = grants[0].value.as_int().expect("a time to live").cast_unsigned();
         assert!((1_000..=3_000).contains(&ttl_ms));
@@ -71,7 +72,8 @@ fn ttls_scale_with_the_failover_time() {
 fn leases_are_revoked_or_left_to_expire_and_then_read() {
     let simulated = run(&options());
     let keys = by_key(&simulated.events);
-    let (mut revoked, mut left_alone) = (0, 0);
+    let mut revoked = 0;
+    let mut left_alone = 0;
     // The last keys are cut off by the time limit.
     for (key, events) in keys.iter().take(keys.len() - 4) {
         let last = events.iter().rposition(|event| *event.f != *"read").expect("a grant");

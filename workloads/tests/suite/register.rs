@@ -60,7 +60,7 @@ fn ops_per_key_and_key_count_are_respected() {
     assert_eq!(per_key.keys().copied().collect::<Vec<_>>(), (0..200).collect::<Vec<_>>());
     assert!(per_key.values().all(|operations| operations.len() == 50));
     for window in simulated.invocations().map(key_of).collect::<Vec<_>>().windows(10) {
-        let keys = BTreeSet::from_iter(window);
+        let keys: BTreeSet<_> = window.iter().collect();
         assert!(keys.len() <= 4, "at most two current keys and their two predecessors: {window:?}");
     }
 }
@@ -131,7 +131,8 @@ fn the_history_of_a_seed_never_changes_between_versions() {
     let lines: Vec<String> = simulated
         .invocations()
         .map(|event| {
-            let (process, key) = (&event.process, key_of(event));
+            let process = &event.process;
+            let key = key_of(event);
             format!("{process} {} {key} {}", event.f, event.value)
         })
         .collect();

@@ -23,7 +23,8 @@ fn last_delivered(simulated: &Simulated) -> Vec<(Option<Value>, i64)> {
 fn every_watch_resumes_after_a_delivered_change() {
     let (simulated, _) = run_on_map("watch");
     let delivered: BTreeSet<(Option<Value>, i64)> = last_delivered(&simulated).into_iter().collect();
-    let (mut from_the_first, mut resumed) = (0, 0);
+    let mut from_the_first = 0;
+    let mut resumed = 0;
     for event in simulated.invocations().filter(|event| &*event.f == "poll") {
         match event.value.as_sequence() {
             None => from_the_first += 1,

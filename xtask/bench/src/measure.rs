@@ -188,7 +188,8 @@ fn cost_cells(ms: f64, cpu_ms: f64, peak_bytes: u64) -> [String; 3] {
 
 /// Returns the exponent with which the time grows along the axis between two rows: 1 is linear, and 2 is quadratic.
 fn slope(along: Axis, before: &Measurement, after: &Measurement) -> Option<f64> {
-    let (before_ms, after_ms) = (before.decided_ms()?, after.decided_ms()?);
+    let before_ms = before.decided_ms()?;
+    let after_ms = after.decided_ms()?;
     let growth = along.of(&after.row) / along.of(&before.row);
     let slope = (after_ms / before_ms).ln() / growth.ln();
     (along != Axis::Crashed && slope.is_finite()).then_some(slope)

@@ -185,7 +185,7 @@ fn check_row(
 fn algorithm(verdict: &Verdict) -> String {
     let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
     let names: BTreeSet<&str> = partitions.map(|partition| partition.algorithm.as_str()).collect();
-    Vec::from_iter(names).join(", ")
+    names.into_iter().collect::<Vec<_>>().join(", ")
 }
 
 fn run_command(command: &str, memory_limit_bytes: usize) -> anyhow::Result<Ran> {

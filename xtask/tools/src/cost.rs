@@ -40,12 +40,12 @@ pub fn measure(options: &Options) -> Result<Report> {
         let costs: BTreeMap<String, Cost> =
             serde_json::from_slice(&std::fs::read(out.path().join("latest/internal/costs.json"))?)?;
         let stops = costs.values().map(|cost| cost.stops).sum::<u64>() / 1000;
-        let mut costs = Vec::from_iter(costs);
+        let mut costs: Vec<_> = costs.into_iter().collect();
         costs.sort_by_key(|(_, cost)| std::cmp::Reverse(cost.time));
         let shown = |(name, cost): &(String, Cost)| {
             format!("{name} {:.1} ({})", cost.time.as_secs_f64(), cost.starts)
         };
-        let account = Vec::from_iter(costs.iter().take(SHOWN_PROGRAMS).map(shown)).join(", ");
+        let account = costs.iter().take(SHOWN_PROGRAMS).map(shown).collect::<Vec<_>>().join(", ");
         results.push(serde_json::json!({ "system": system, "real_s": real_s, "simulated_s": simulated_s }));
         let ratio = simulated_s / real_s;
         writeln!(

@@ -31,8 +31,10 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
     match target {
         Target::Textbook => draw_textbook(),
         Target::Scenarios => SCENARIOS.iter().try_for_each(|(name, _)| {
-            let (scenario, file) = (Scenario::named(name)?, format!("docs/images/scenarios/{name}.svg"));
-            let defects = Vec::from_iter(scenario.defect.first().map(|defect| defect.name.clone()));
+            let scenario = Scenario::named(name)?;
+            let file = format!("docs/images/scenarios/{name}.svg");
+            let defects: Vec<_> =
+                scenario.defect.first().map(|defect| defect.name.clone()).into_iter().collect();
             write_file(Path::new(&file), diagram::of_scenario(&scenario, &defects, &scenario.run(&defects)?))
         }),
         Target::Reports => screenshots(),

@@ -33,7 +33,7 @@ struct Bug {
 }
 
 fn main() -> ExitCode {
-    match run(&Vec::from_iter(env::args().skip(1))) {
+    match run(&env::args().skip(1).collect::<Vec<_>>()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("yardstick: {error:#}");
@@ -49,8 +49,11 @@ fn built(file: &str) -> PathBuf {
 
 fn run(args: &[String]) -> Result<()> {
     let bugs: BTreeMap<String, Bug> = toml::from_str(&fs::read_to_string("tests/yardstick/bugs.toml")?)?;
-    let (mut labrys, mut names, mut budget_s) = (built("release/labrys"), Vec::new(), 300.0);
-    let (mut variants, mut runs) = (Vec::new(), 5);
+    let mut labrys = built("release/labrys");
+    let mut names = Vec::new();
+    let mut budget_s = 300.0;
+    let mut variants = Vec::new();
+    let mut runs = 5;
     for pair in args.chunks(2) {
         match (pair[0].as_str(), pair.get(1)) {
             ("--labrys", Some(path)) => labrys = PathBuf::from(path),
@@ -100,7 +103,8 @@ fn compare(labrys: &Path, name: &str, bug: &Bug, variants: &[&String], runs: usi
     install(labrys, bug)?;
     println!("| options | runs that show it | CPU time |\n| --- | --- | --- |");
     for variant in variants {
-        let (start_s, mut found) = (cpu_seconds()?, 0);
+        let start_s = cpu_seconds()?;
+        let mut found = 0;
         for seed in (FIRST_TUNING_SEED..).take(runs) {
             found += usize::from(shows(labrys, name, bug, &format!("{} {variant}", bug.test), seed)?);
         }
@@ -113,7 +117,9 @@ fn compare(labrys: &Path, name: &str, bug: &Bug, variants: &[&String], runs: usi
 fn measure(labrys: &Path, name: &str, bug: &Bug, budget_s: f64) -> Result<bool> {
     install(labrys, bug)?;
     let start_s = cpu_seconds()?;
-    let (mut seed, mut spent_s, mut outcome) = (0, 0.0, Ok(false));
+    let mut seed = 0;
+    let mut spent_s = 0.0;
+    let mut outcome = Ok(false);
     while matches!(outcome, Ok(false)) && spent_s < budget_s {
         seed += 1;
         outcome = shows(labrys, name, bug, &bug.test, seed);

@@ -189,7 +189,8 @@ fn has_no_interpreter(head: &[u8]) -> bool {
     };
     let kinds = || -> Option<Vec<u64>> {
         let first = usize::try_from(number(32, 8)?).ok()?;
-        let (size, count) = (usize::try_from(number(54, 2)?).ok()?, usize::try_from(number(56, 2)?).ok()?);
+        let size = usize::try_from(number(54, 2)?).ok()?;
+        let count = usize::try_from(number(56, 2)?).ok()?;
         (0..count).map(|index| number(first.checked_add(index * size)?, 4)).collect()
     };
     // If the headers are beyond the first page, assume dynamic linking. The running process is checked later.
@@ -277,7 +278,8 @@ impl FakeTime {
     fn command(&self) -> String {
         if self.rate_permille == 0 {
             let frozen_at_ns = self.reading_ns(self.at_ns).max(0);
-            let (seconds, nanoseconds) = (frozen_at_ns / 1_000_000_000, frozen_at_ns % 1_000_000_000);
+            let seconds = frozen_at_ns / 1_000_000_000;
+            let nanoseconds = frozen_at_ns % 1_000_000_000;
             return format!("{seconds}.{nanoseconds:09} x1");
         }
         // S + offset + R·(at − S) = at + ahead.

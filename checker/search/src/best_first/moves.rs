@@ -44,7 +44,8 @@ impl BestFirst<'_> {
 
     /// Applies each of the other operations in flight, except those that linger.
     pub(super) fn try_others(&mut self, id: NodeId) -> Result<Phase, Exhausted> {
-        let (cost, level) = (self.nodes[id].cost, self.nodes[id].level);
+        let cost = self.nodes[id].cost;
+        let level = self.nodes[id].level;
         // The agenda prefers newer nodes, so the operation that completes first is applied last.
         for position in (0..self.window.entries.len()).rev() {
             let entry = self.entry(self.window.entries[position]);
@@ -134,7 +135,8 @@ impl BestFirst<'_> {
         if self.is_pure(call) || has(self.nodes.spent(id), slot) {
             return Ok(());
         }
-        let (state, is_done) = (self.nodes[id].state, has(self.nodes.done(id), slot));
+        let state = self.nodes[id].state;
+        let is_done = has(self.nodes.done(id), slot);
         let next = self.stepper.step(state, call)?;
         if next == REFUSED || (next == state && is_done) {
             return Ok(());
@@ -165,7 +167,8 @@ impl BestFirst<'_> {
     }
 
     fn apply_crashed(&mut self, id: NodeId, group: u32, cost: Cost) -> Result<(), Exhausted> {
-        let (call, state) = (self.problem.groups[group as usize].call, self.nodes[id].state);
+        let call = self.problem.groups[group as usize].call;
+        let state = self.nodes[id].state;
         if self.unspent(id).any(|entry| entry.call == call) {
             return Ok(());
         }

@@ -212,10 +212,13 @@ impl Nodes {
     /// length of the list of the others. No node of a list dominates another, so at most one of the two happens.
     fn undominated(&mut self, draft: &Draft) -> Option<(NodeId, usize)> {
         let mut head = self.first.get(&(draft.level, draft.state)).map_or(NONE, |&head| head);
-        let (mut at, mut previous, mut length) = (head, NONE, 0);
+        let mut at = head;
+        let mut previous = NONE;
+        let mut length = 0;
         while at != NONE {
             let Node { used, next, .. } = self[at];
-            let (done, spent) = (self.done(at), self.spent(at));
+            let done = self.done(at);
+            let spent = self.spent(at);
             if is_subset(&draft.done, done)
                 && is_subset(spent, &draft.spent)
                 && self.uses.is_at_most(used, draft.used)

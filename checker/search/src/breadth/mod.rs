@@ -76,7 +76,8 @@ impl Facts {
     pub fn of(model: &dyn Machine, problem: &Problem, starts: &[State], meter: &Meter<'_>) -> Facts {
         let mut arrival = vec![0; problem.entries.len()];
         for level in 0..problem.completes.len() {
-            let (start, end) = (problem.arrivals[level] as usize, problem.arrivals[level + 1] as usize);
+            let start = problem.arrivals[level] as usize;
+            let end = problem.arrivals[level + 1] as usize;
             arrival[start..end].fill(level as u32);
         }
         let domain = Domain::of(model, &problem.calls, starts, meter);
@@ -313,7 +314,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
     }
 
     fn order_to(&mut self, end: PathId, meter: &Meter<'_>) -> Result<Vec<Taken>, Exhausted> {
-        let (end, pace) = ((end, self.level), &mut Pace::new(meter));
+        let end = (end, self.level);
+        let pace = &mut Pace::new(meter);
         self.paths.order(&self.start, end, self.problem, &self.facts, &mut self.compiled, pace)
     }
 
@@ -439,8 +441,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
     }
 
     fn put_in_flight(&mut self, entry: u32) {
-        let (call, slot) =
-            (self.problem.entries[entry as usize].call, self.problem.entries[entry as usize].slot);
+        let call = self.problem.entries[entry as usize].call;
+        let slot = self.problem.entries[entry as usize].slot;
         if self.compiled.is_pure(call) {
             self.pure.push(entry);
         } else {

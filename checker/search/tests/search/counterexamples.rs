@@ -64,8 +64,11 @@ impl Planted {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % bound
         };
-        let (mut map, mut lists, mut stale) = (Map::default(), vec![Vec::new(); KEYS], Vec::new());
-        let (length, mut intervals) = (300, Vec::new());
+        let mut map = Map::default();
+        let mut lists = vec![Vec::new(); KEYS];
+        let mut stale = Vec::new();
+        let length = 300;
+        let mut intervals = Vec::new();
         for number in 0..=length {
             // Key 0 is changed at fixed distances, so that real time orders its changes.
             let key = if number % 20 == 10 { 0 } else { 1 + random(KEYS as u64 - 1) as usize };
@@ -104,7 +107,7 @@ impl Planted {
 
     fn find(&self, budget: Budget<'_>) -> Result<Option<Counterexample>, Exhausted> {
         let blocked = self.intervals.len() as u32 - 1;
-        let order = Vec::from_iter(0..blocked);
+        let order: Vec<_> = (0..blocked).collect();
         find(
             Violation { machine: &self.map, intervals: &self.intervals, order: &order, blocked },
             &Meter::new(budget),

@@ -163,7 +163,8 @@ impl FromInitial {
         &self,
         history: &'h History,
     ) -> Result<BTreeMap<Option<Value>, Vec<Operation<'h>>>, CheckError> {
-        let (empty, operations) = ((self.start)(&Value::Nil)?.model, history.operations());
+        let empty = (self.start)(&Value::Nil)?.model;
+        let operations = history.operations();
         let prepared = empty.prepared(&operations);
         let model = prepared.as_deref().unwrap_or(&*empty);
         let mut partitions: BTreeMap<Option<Value>, Vec<Operation<'h>>> = BTreeMap::new();
@@ -179,7 +180,9 @@ impl FromInitial {
         // Report an operation that the model cannot interpret, even if an earlier partition is invalid.
         let empty = (self.start)(&Value::Nil)?;
         parts.values().try_for_each(|operations| empty.knows(operations))?;
-        let (mut partitions, mut held_before, mut left) = (Vec::new(), Vec::new(), parts.len());
+        let mut partitions = Vec::new();
+        let mut held_before = Vec::new();
+        let mut left = parts.len();
         for operations in parts.values() {
             let attempt = self.infer(operations, context)?;
             let is_invalid = attempt.verdict.validity == Validity::Invalid;

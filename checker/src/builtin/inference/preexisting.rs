@@ -54,7 +54,8 @@ fn unexplained<'a, 'h: 'a>(
     for addition in additions {
         first_added.entry(addition.value()).or_insert(addition.invoked_at());
     }
-    let (mut found, mut seen) = (Vec::new(), FxHashSet::default());
+    let mut found = Vec::new();
+    let mut seen = FxHashSet::default();
     for operation in operations {
         for element in observed(operation) {
             let is_added = first_added.get(element).is_some_and(|at| Some(*at) <= operation.completed_at());

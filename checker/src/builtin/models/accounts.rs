@@ -182,7 +182,8 @@ fn with_missing<'a>(read: &'a [(Text, i64)], state: &'a Balances) -> impl Iterat
 }
 
 fn transfer(argument: &Value) -> Option<AccountsCall> {
-    let (from, to) = (account(argument.get("from")?), account(argument.get("to")?));
+    let from = account(argument.get("from")?);
+    let to = account(argument.get("to")?);
     Some(AccountsCall::Transfer { from, to, amount: argument.get("amount")?.as_int()? })
 }
 

@@ -78,7 +78,8 @@ impl Vocabulary {
 
     fn describe_call(&self, call: &ContainerCall) -> String {
         let (insert, remove) = self.functions();
-        let (insert, remove) = (insert[0], remove[0]);
+        let insert = insert[0];
+        let remove = remove[0];
         match call {
             ContainerCall::Insert(value) => format!("{insert} {value}"),
             ContainerCall::Remove(value) => format!("{remove} → {value}"),
@@ -179,7 +180,9 @@ impl<D: Discipline> Open for Container<D> {
             ContainerCall::Insert(value) => {
                 return vec![Belief::Partial((inserted.inserted(value), greatest.clone()))];
             }
-            ContainerCall::Empty => return Vec::from_iter(self.step(inserted, call).map(Belief::Exact)),
+            ContainerCall::Empty => {
+                return self.step(inserted, call).map(Belief::Exact).into_iter().collect();
+            }
             ContainerCall::Remove(value) => Some(value),
             ContainerCall::RemoveAny => inserted.next(),
         };
@@ -199,7 +202,7 @@ impl<D: Discipline> Open for Container<D> {
             }
             // Taking the inserted copy is never worse: an initial copy can still be assumed later.
             Some(rest) => vec![with(rest)],
-            None => Vec::from_iter(of_initial),
+            None => of_initial.into_iter().collect::<Vec<_>>(),
         }
     }
 }

@@ -373,7 +373,8 @@ mod tests {
                 let (answer, after) = answers.swap_remove(rng.random_range(0..answers.len()));
                 state = after;
                 let at = 200 + 10 * number;
-                let (invoked, completed) = (at - rng.random_range(0..100), at + rng.random_range(0..100));
+                let invoked = at - rng.random_range(0..100);
+                let completed = at + rng.random_range(0..100);
                 Op { call, outcome: Outcome::Answered(answer), invoked, completed }
             };
             let mut ops: Vec<Op> = (0..600).map(operation).collect();

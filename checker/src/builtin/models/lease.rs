@@ -146,7 +146,8 @@ pub struct Lease {
 
 impl Lease {
     fn of(operations: &[Operation]) -> Lease {
-        let (mut returned, mut unreturned) = (BTreeSet::new(), BTreeSet::new());
+        let mut returned = BTreeSet::new();
+        let mut unreturned = BTreeSet::new();
         for operation in operations {
             returned.extend(new_lease(operation).map(|lease| (operation.key(), lease)));
             unreturned
@@ -370,11 +371,13 @@ impl Model for Lease {
 /// expire at any moment, so nothing is lost if the key has a lease of its own.
 fn open_lease(operations: &[Operation<'_>]) -> Linearizable {
     let model = Lease::of(operations);
-    let values =
-        BTreeSet::from_iter(operations.iter().filter_map(|operation| match operation.completion() {
+    let values: BTreeSet<_> = operations
+        .iter()
+        .filter_map(|operation| match operation.completion() {
             Completion::Ok { value, .. } if operation.f() == "read" && !value.is_nil() => Some(value),
             _ => None,
-        }));
+        })
+        .collect();
     let keys = values.into_iter().map(|value| Some((value.clone(), EARLIER_LEASE))).chain([None]);
     let start = |key| Belief::Exact(Leased { key, earlier: model.unreturned.clone(), ..Leased::default() });
     inference::open(model.clone(), keys.map(start).collect())

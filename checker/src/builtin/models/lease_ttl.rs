@@ -337,9 +337,12 @@ impl Checker for LeaseTtl {
         let leaders = history.named(Process::OBSERVER).filter(|event| &*event.f == "leader");
         let leaders_ns: Vec<u64> = leaders.map(|event| event.time_ns).collect();
         let updates = Updates::of(history);
-        let (mut leases, mut promises, mut checked) = (0_u64, 0_u64, 0_u64);
+        let mut leases = 0_u64;
+        let mut promises = 0_u64;
+        let mut checked = 0_u64;
         let mut violations: Vec<Violation> = Vec::new();
-        let (mut lacks_ttl, mut suspicions) = (false, Vec::new());
+        let mut lacks_ttl = false;
+        let mut suspicions = Vec::new();
         for (_, operations) in history.by_key() {
             let mut key = KeyState::default();
             operations.iter().for_each(|operation| key.record(operation));

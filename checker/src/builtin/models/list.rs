@@ -134,14 +134,17 @@ impl Model for List {
 
     fn refusal(&self, current: &Chain<Value>, call: &ListCall) -> String {
         let (ListCall::Read(read) | ListCall::Append(read)) = call;
-        let (read, current) = (elements(read), current.forwards());
+        let read = elements(read);
+        let current = current.forwards();
         if read.len().max(current.len()) <= SHOWN_WHOLE {
-            let (read, current) = (shape::format_list(read), shape::format_list(current));
+            let read = shape::format_list(read);
+            let current = shape::format_list(current);
             return format!("read {read}, but the list is {current}");
         }
         match read.iter().zip(&current).position(|(read, &current)| read != current) {
             Some(position) => {
-                let (read, current) = (&read[position], current[position]);
+                let read = &read[position];
+                let current = current[position];
                 format!("read {read} as element {position}, but the list has {current} there")
             }
             None => format!("read {} elements, but the list has {}", read.len(), current.len()),

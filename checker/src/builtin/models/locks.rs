@@ -441,7 +441,8 @@ fn max_released(operations: &[Operation<'_>]) -> u64 {
     };
     let mut changes: Vec<(u64, i64)> = operations.iter().filter_map(change).collect();
     changes.sort_unstable();
-    let (mut holds, mut least) = (0, 0_i64);
+    let mut holds = 0;
+    let mut least = 0_i64;
     for (_, change) in changes {
         holds += change;
         least = least.min(holds);

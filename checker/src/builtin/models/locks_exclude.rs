@@ -40,7 +40,9 @@ impl<'h> Acquisition<'h> {
         if operation.f() != "acquire" {
             return None;
         }
-        let (process, token, span) = (operation.process(), value.as_int()?, Span::of(operation)?);
+        let process = operation.process();
+        let token = value.as_int()?;
+        let span = Span::of(operation)?;
         let ttl_ns = u64::try_from(operation.value().as_int()?).ok()?.saturating_mul(1_000_000);
         let until_ns = span.from_ns.saturating_add(guaranteed_ns(ttl_ns));
         Some(Acquisition { process, token, span, ttl_ns, until_ns })
@@ -95,7 +97,8 @@ impl Checker for LocksExclude {
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let faults = Disturbances::of(history);
-        let (mut acquired, mut violations) = (0_u64, Vec::new());
+        let mut acquired = 0_u64;
+        let mut violations = Vec::new();
         for (key, operations) in history.by_key() {
             let held = held(&operations);
             acquired += held.len() as u64;

@@ -123,7 +123,8 @@ impl Log {
         polled: &[(u64, Value)],
         reaches_end: bool,
     ) -> bool {
-        let (from, next) = (from.max(self.first), self.next(log));
+        let from = from.max(self.first);
+        let next = self.next(log);
         let Some(&(last, _)) = polled.last() else { return from >= next };
         let is_in_order = (from..).zip(polled).all(|(expected, &(offset, _))| offset == expected);
         is_in_order
@@ -143,7 +144,9 @@ impl Log {
 /// sends without an offset can fill the gap up to that bound. Each log begins as late as the polls allow, which makes no poll illegal.
 fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let model = Log::default().prepared(operations).unwrap_or_default();
-    let (mut polled, mut offsets, mut unplaced) = (BTreeMap::new(), Vec::new(), 0);
+    let mut polled = BTreeMap::new();
+    let mut offsets = Vec::new();
+    let mut unplaced = 0;
     for (_, call) in operations.iter().filter_map(|operation| model.meaning(operation).ok()?.call()) {
         match call {
             LogCall::Send(_, Some(offset)) => offsets.push(offset),

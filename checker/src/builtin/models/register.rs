@@ -109,7 +109,8 @@ impl Register {
                 Meaning::Completed(RegisterCall::Read(Value::Nil))
             }
             completion => {
-                let (expected, new) = (expected.clone(), new.clone());
+                let expected = expected.clone();
+                let new = new.clone();
                 shape::of_update(completion, RegisterCall::Cas { expected, new })
             }
         })

@@ -132,7 +132,8 @@ impl Model for SessionRegister {
     }
 
     fn step(&self, versions: &Versions, call: &SessionCall) -> Option<Versions> {
-        let (session, current) = (&call.session, versions.current());
+        let session = &call.session;
+        let current = versions.current();
         match &call.call {
             RegisterCall::CasUnequal(expected) => {
                 (expected != current).then(|| versions.clone().with_seen(session, versions.values.len() - 1))
@@ -189,7 +190,8 @@ fn candidates(operations: &[Operation<'_>]) -> Candidates {
     {
         return Candidates::all([unwritten.clone()]);
     }
-    let (mut values, mut has_advanced) = (Vec::new(), FxHashSet::default());
+    let mut values = Vec::new();
+    let mut has_advanced = FxHashSet::default();
     for operation in operations {
         let Some(access) = TimedCall::all(&register, &[*operation], Some).pop() else { continue };
         if has_advanced.contains(operation.process()) {
@@ -241,7 +243,8 @@ mod tests {
 
         fn call(rng: &mut Rng, process: u64) -> Called {
             let mut value = || Value::Int(rng.random_range(0..3));
-            let (expected, new) = (value(), value());
+            let expected = value();
+            let new = value();
             let (f, argument) = match rng.random_range(0..5) {
                 0..3 => ("read", Value::Nil),
                 3 => ("write", new),

@@ -426,7 +426,7 @@ impl Open for Set {
         let may_be =
             |member: &Member, is_in: bool| known.get(&member.value).is_none_or(|known| *known == is_in);
         let with = |member: &Member, is_in: bool| Belief::Partial(known.with(member.value.clone(), is_in));
-        Vec::from_iter(match call {
+        match call {
             SetCall::Put(member, is_in) => Some(with(member, *is_in)),
             SetCall::Change(member, is_in) => may_be(member, !is_in).then(|| with(member, *is_in)),
             SetCall::Contains(member, is_in) => may_be(member, *is_in).then(|| with(member, *is_in)),
@@ -435,7 +435,9 @@ impl Open for Set {
                 let many = || Members::Many(values.iter().map(|value| (value.clone(), ())).collect());
                 (agrees && is_ascending(values)).then(|| Belief::Exact(bits.map_or_else(many, Members::Few)))
             }
-        })
+        }
+        .into_iter()
+        .collect()
     }
 }
 
@@ -533,13 +535,15 @@ mod tests {
         let operations = recorded.operations();
         let tree = Set::default();
         let word = tree.prepared(&operations).expect("a set is always prepared");
-        let (mut in_tree, mut in_word) = (tree.init(), word.init());
+        let mut in_tree = tree.init();
+        let mut in_word = word.init();
         assert!(matches!((&in_tree, &in_word), (Members::Many(_), Members::Few(0))));
         let mut refused = 0;
         for operation in &operations {
             let called = [&tree, &word].map(|set| interval_of(set, operation).unwrap());
             let [Some(one), Some(other)] = called else { panic!("{operation:?}") };
-            let (one, other) = (&one.call, &other.call);
+            let one = &one.call;
+            let other = &other.call;
             assert_eq!(tree.describe_call(one), word.describe_call(other));
             match (tree.step(&in_tree, one), word.step(&in_word, other)) {
                 (Some(next_in_tree), Some(next_in_word)) => {

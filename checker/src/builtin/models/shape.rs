@@ -17,7 +17,8 @@ const MAX_SHOWN_ELEMENTS: usize = 20;
 
 /// Returns the error for an initial value that does not suit `model`.
 pub(crate) fn wrong_initial(model: &str, expected: &str, found: &Value) -> ModelChoiceError {
-    let (model, expected) = (model.to_owned(), expected.to_owned());
+    let model = model.to_owned();
+    let expected = expected.to_owned();
     ModelChoiceError::WrongInitial { model, expected, found: found.to_string() }
 }
 
@@ -103,7 +104,8 @@ pub(crate) fn process(operation: &Operation) -> Value {
 
 /// Formats values as `[1 2 3]` or `[1, 2, 3]`, truncating long lists.
 pub(crate) fn format_list(values: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
-    let (mut text, mut length) = (String::new(), 0);
+    let mut text = String::new();
+    let mut length = 0;
     for value in values {
         if length < MAX_SHOWN_ELEMENTS {
             let _ = write!(text, "{}{value}", if length > 0 { Notation::current().separator() } else { "" });

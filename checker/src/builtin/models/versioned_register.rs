@@ -252,7 +252,8 @@ impl VersionedRegister {
     fn conditions(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
         let is_any = |etag: &Value| etag.as_text() == Some("*");
         let given = |name| integer(operation, operation.fields(), name);
-        let (version, if_version) = (given("version")?, given("if_version")?);
+        let version = given("version")?;
+        let if_version = given("if_version")?;
         if let Some(version) = version
             && if_version.is_some_and(|other| other != version)
         {
@@ -260,7 +261,7 @@ impl VersionedRegister {
                 "one condition on the version (if `version` is the result, add --field version=new_version)";
             return Err(shape::wrong_field(VERSIONED_REGISTER.name, operation, expected, &version.into()));
         }
-        let mut facts = Vec::from_iter(version.or(if_version).map(Fact::Version));
+        let mut facts: Vec<_> = version.or(if_version).map(Fact::Version).into_iter().collect();
         facts.extend(given("if_revision")?.map(Fact::Revision));
         let matches = |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
         facts.extend(field(operation, "if_match").map(matches));
@@ -268,9 +269,9 @@ impl VersionedRegister {
             |etag: &Value| if is_any(etag) { Fact::Exists(false) } else { Fact::OtherEtag(etag.clone()) };
         facts.extend(field(operation, "if_none_match").map(differs));
         for (name, exists) in [("if_absent", false), ("nx", false), ("if_present", true), ("xx", true)] {
-            facts.extend(
-                shape::flag(VERSIONED_REGISTER.name, operation, name)?.then_some(Fact::Exists(exists)),
-            );
+            if shape::flag(VERSIONED_REGISTER.name, operation, name)? {
+                facts.push(Fact::Exists(exists));
+            }
         }
         Ok(facts)
     }
@@ -278,7 +279,8 @@ impl VersionedRegister {
     /// Returns the facts in the fields of a result, other than `version`.
     fn returned(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
         let fields = operation.result_fields();
-        let mut facts = Vec::from_iter(integer(operation, fields, "new_version")?.map(Fact::Version));
+        let mut facts: Vec<_> =
+            integer(operation, fields, "new_version")?.map(Fact::Version).into_iter().collect();
         facts.extend(field_in(fields, "etag").map(|etag| self.etag(operation, etag)));
         facts.extend(integer(operation, fields, "revision")?.map(Fact::Revision));
         Ok(facts)

@@ -115,7 +115,8 @@ fn replaced(accesses: &Accesses, operation: u32) -> impl Iterator<Item = &Read> 
 /// Returns the contradiction for a read that misses a visible write.
 fn missed_write(accesses: &Accesses, kept: SessionOrders, constraint: Constraint) -> Contradiction {
     let graph = relations(accesses, kept).into_graph();
-    let (reader, before) = (read_of(constraint.reader), write_of(constraint.before));
+    let reader = read_of(constraint.reader);
+    let before = write_of(constraint.before);
     let mut steps = path(&graph, reader, before, None).unwrap_or_default();
     steps.push((before, Dependency::ReadWrite));
     Contradiction { links: links(&steps), constraints: vec![constraint], is_shortest: true }
@@ -139,7 +140,8 @@ fn shortest(graph: &Graph, part: &[u32], constraints: &[Constraint]) -> Contradi
 fn path(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(u32, Dependency)>> {
     let mut came_from: FxHashMap<u32, (u32, Dependency)> = FxHashMap::default();
     // The current and the next BFS level.
-    let (mut level, mut next) = (vec![from], Vec::new());
+    let mut level = vec![from];
+    let mut next = Vec::new();
     loop {
         let mut position = 0;
         while let Some(&node) = level.get(position) {
@@ -247,7 +249,8 @@ impl Contradiction {
         let because = |reason| TransactionDependency::new(link.label.kind(), reason);
         // `sentence` receives the written value and the key as text.
         let of_write = |writer: u32, key: u32, sentence: &dyn Fn(&Value, &str) -> String| {
-            let (value, key) = (describer.value(writer, key).unwrap_or(&Value::Nil), describer.key(key));
+            let value = describer.value(writer, key).unwrap_or(&Value::Nil);
+            let key = describer.key(key);
             let place = if key.is_nil() { "the register".to_owned() } else { format!("key {key}") };
             TransactionDependency {
                 key: to_json(key),

@@ -263,10 +263,13 @@ impl<'g> Search<'g> {
         steps: &mut Steps<'_>,
     ) -> Result<Option<Vec<Link>>, Exhausted> {
         self.round += 1;
-        let (graph, start, characteristic) = (self.graph, 2 * first, self.shape.characteristic());
+        let graph = self.graph;
+        let start = 2 * first;
+        let characteristic = self.shape.characteristic();
         let state = u32::from(self.shape.keeps_apart());
         // The current and the next BFS level.
-        let (mut level, mut next) = (Vec::new(), Vec::new());
+        let mut level = Vec::new();
+        let mut next = Vec::new();
         steps.take(graph.edges_of(first).len())?;
         for edge in graph.edges_of(first).iter().filter(|edge| edge.label.bit() & characteristic != 0) {
             self.reach(2 * edge.to + state, start, edge.label, &mut level, &mut next);
@@ -310,7 +313,8 @@ impl<'g> Search<'g> {
 
     /// Reconstructs the cycle from `start` to `last`, which an edge with `label` closes.
     fn path(&self, last: u32, label: Dependency, start: u32) -> Vec<Link> {
-        let (mut vertex, mut label) = (last, label);
+        let mut vertex = last;
+        let mut label = label;
         let mut links = Vec::new();
         loop {
             if vertex / 2 < self.graph.transactions {

@@ -298,7 +298,8 @@ impl AxiomCheck<'_> {
             ..*constraint
         };
         let constraints: Vec<Constraint> = constraints.iter().map(of_commits).collect();
-        let (accesses, ends) = (accesses.split(), ends(transactions, true));
+        let accesses = accesses.split();
+        let ends = ends(transactions, true);
         sequence::exists(&accesses, &constraints, &ends, is_exclusive, effort, meter)
     }
 }
@@ -314,7 +315,8 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
     let mut accesses = Accesses::new(count, transactions.keys.len());
     // The last writer of each key.
     let mut written_by = vec![NONE; transactions.keys.len()];
-    let (mut reads, mut writes): (Vec<Read>, Vec<u32>) = (Vec::new(), Vec::new());
+    let mut reads: Vec<Read> = Vec::new();
+    let mut writes: Vec<u32> = Vec::new();
     for (transaction, session) in (0..).zip(sessions) {
         reads.clear();
         writes.clear();

@@ -82,7 +82,8 @@ pub(super) fn contradiction(
     let edges = if links.len() > TRANSACTIONS_LIMIT { TRANSACTIONS_LIMIT - 1 } else { links.len() };
     let dependencies = (0..edges).map(|position| {
         let next = (position + 1) % links.len();
-        let (earlier, later) = (format!("T{}", position + 1), format!("T{}", next + 1));
+        let earlier = format!("T{}", position + 1);
+        let later = format!("T{}", next + 1);
         explain(links[position], links[next].transaction, [earlier.as_str(), later.as_str()])
     });
     let anomaly = IsolationAnomaly {
@@ -147,7 +148,8 @@ fn data_dependency<'t>(
         Dependency::ReadWrite => (Action::Read, Action::Write),
         _ => (Action::Write, Action::Write),
     };
-    let (earlier, later) = (transactions.steps(from), transactions.steps(to));
+    let earlier = transactions.steps(from);
+    let later = transactions.steps(to);
     earlier
         .iter()
         .filter(|step| step.action == first)
@@ -165,7 +167,8 @@ fn sentence(
     [earlier, later]: [&str; 2],
     [first, second]: [&MicroOp<'_>; 2],
 ) -> String {
-    let (key, value) = (transactions.keys[second.key as usize], brief(second.value));
+    let key = transactions.keys[second.key as usize];
+    let value = brief(second.value);
     let before = brief(first.value);
     match (transactions.data, label) {
         (DataModel::ListAppend, Dependency::WriteRead) => {
@@ -197,7 +200,8 @@ pub(super) fn describe(transactions: &Transactions<'_>, transaction: u32) -> Inv
         .iter()
         .take(STEPS_LIMIT)
         .map(|step| {
-            let (key, value) = (transactions.keys[step.key as usize], brief(step.value));
+            let key = transactions.keys[step.key as usize];
+            let value = brief(step.value);
             match step.action {
                 Action::Read => format!("read {key} → {value}"),
                 Action::Write => format!("{} {key} {value}", transactions.data.verb()),
@@ -234,8 +238,8 @@ pub(super) fn brief(value: &Value) -> String {
                     .collect::<Vec<String>>()
                     .join(Notation::current().separator())
             };
-            let (beginning, end) =
-                (&elements[..ELEMENTS_SHOWN], &elements[elements.len() - ELEMENTS_SHOWN..]);
+            let beginning = &elements[..ELEMENTS_SHOWN];
+            let end = &elements[elements.len() - ELEMENTS_SHOWN..];
             format!("[{} … {}]", parts(beginning), parts(end))
         }
         _ => value.to_string(),

@@ -128,7 +128,8 @@ impl Edges {
             return;
         }
         let count = writers.len() as u32;
-        let (onward, backward) = (self.nodes, self.nodes + count);
+        let onward = self.nodes;
+        let backward = self.nodes + count;
         self.nodes += 2 * count;
         for (position, &writer) in (0..).zip(writers) {
             self.add(onward + position, writer, RW);
@@ -181,7 +182,8 @@ impl Edges {
         const ORDER: Dependency = Dependency::Realtime;
         // The junction that follows all transactions completed so far, and whether it already has an edge to a transaction invoked
         // since.
-        let (mut latest, mut is_followed) = (None, false);
+        let mut latest = None;
+        let mut is_followed = false;
         for (_, has_ended, transaction) in transactions.moments(transactions.with_effect()) {
             match latest {
                 Some(junction) if !has_ended => {
@@ -315,8 +317,10 @@ pub(super) fn strongly_connected(nodes: u32, next: impl Fn(u32, &mut u32) -> Opt
     // Tarjan's lowlink.
     let mut lowlink = vec![0_u32; nodes as usize];
     // Tarjan's stack, and the DFS stack with each node's edge cursor.
-    let (mut open, mut path): (Vec<u32>, Vec<(u32, u32)>) = (Vec::new(), Vec::new());
-    let (mut number_found, mut components) = (0, 0);
+    let mut open: Vec<u32> = Vec::new();
+    let mut path: Vec<(u32, u32)> = Vec::new();
+    let mut number_found = 0;
+    let mut components = 0;
     for root in 0..nodes {
         let mut entered = (found[root as usize] == NONE).then_some(root);
         loop {
@@ -408,7 +412,8 @@ mod tests {
 
     #[test]
     fn each_reader_comes_before_each_writer_but_itself() {
-        let (readers, writers) = ([0, 2, 3, 7], [2, 3, 4, 5]);
+        let readers = [0, 2, 3, 7];
+        let writers = [2, 3, 4, 5];
         let mut edges = Edges::new(8);
         let of_key = |transaction: u32| (1, transaction);
         // Accesses to other keys must add no edges.
@@ -419,7 +424,8 @@ mod tests {
         );
         let graph = edges.into_graph();
         for reader in readers {
-            let (mut reached, mut open) = (BTreeSet::new(), vec![reader]);
+            let mut reached = BTreeSet::new();
+            let mut open = vec![reader];
             while let Some(node) = open.pop() {
                 for edge in graph.edges_of(node) {
                     if edge.to < graph.transactions {

@@ -227,7 +227,9 @@ impl<'h> Transactions<'h> {
         let number = *self.key_numbers.entry(key).or_insert(next);
         if number == next {
             self.keys.push(key);
-            self.longest_reads.extend((self.data == DataModel::ListAppend).then_some(LongestRead::NONE));
+            if self.data == DataModel::ListAppend {
+                self.longest_reads.push(LongestRead::NONE);
+            }
             self.version_numbers.push(FxHashMap::default());
             self.initial_values.push(initial_value(initial, key));
         }

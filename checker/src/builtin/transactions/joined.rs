@@ -9,7 +9,8 @@ use crate::types::initial::Initial;
 
 /// Returns the history and the initial state in which the key `x` under the independent key `a` is called `[a x]`.
 pub(super) fn as_one_database(history: &History, initial: &Initial) -> (History, Initial) {
-    let (mut events, mut values) = (Vec::new(), BTreeMap::new());
+    let mut events = Vec::new();
+    let mut values = BTreeMap::new();
     for operation in history.operations() {
         let mut renamed = |step: &Value| {
             let mut parts = step.as_sequence().unwrap_or_default().to_vec();

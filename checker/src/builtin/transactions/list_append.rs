@@ -151,7 +151,8 @@ impl Lists {
                 if let Some(writer) = transactions.writer(step.version) {
                     edges.add(writer, transaction, Dependency::WriteRead);
                 }
-                let (known, after) = (self.range_of(step.key), self.after(step));
+                let known = self.range_of(step.key);
+                let after = self.after(step);
                 if known.contains(&after) {
                     edges.add(transaction, self.order[after], Dependency::ReadWrite);
                 } else if after == known.end {
@@ -237,12 +238,14 @@ fn check_reads<'h>(
             if !longest.read.is_contradicted && longest.initial == 0 && longest.aborted.is_none() {
                 continue;
             }
-            let (list, initial) =
-                (elements(step.value).unwrap_or_default(), &longest.read.list[..longest.initial]);
+            let list = elements(step.value).unwrap_or_default();
+            let initial = &longest.read.list[..longest.initial];
             if !list.starts_with(initial) {
                 results.add(transactions, Phenomenon::GarbageRead, || {
-                    let (key, list) = (transactions.keys[step.key as usize], format_list(list));
-                    let (other, initial) = (longest.read.reader, format_list(initial));
+                    let key = transactions.keys[step.key as usize];
+                    let list = format_list(list);
+                    let other = longest.read.reader;
+                    let initial = format_list(initial);
                     let longest = format_list(longest.read.list);
                     let what = format!("T1 read {list} from key {key}, but T2 read {longest}");
                     (vec![transaction, other], format!("{what}, and no transaction appended {initial}"))
@@ -261,8 +264,9 @@ fn check_reads<'h>(
         let Longest { read: LongestRead { reader: other, list: longest, .. }, initial, .. } =
             longest[key as usize];
         results.add(transactions, Phenomenon::IncompatibleOrder, || {
-            let (key, list, longest) =
-                (transactions.keys[key as usize], format_list(list), format_list(longest));
+            let key = transactions.keys[key as usize];
+            let list = format_list(list);
+            let longest = format_list(longest);
             (vec![reader, other], format!("T1 read {list} from key {key}, but T2 read {longest}"))
         });
         let mut shown: FxHashSet<u32> = FxHashSet::default();
@@ -304,7 +308,8 @@ fn check_order_of_steps(
         (Phenomenon::G1a, ", so T1 failed")
     };
     results.add(transactions, anomaly, || {
-        let (key, first) = (transactions.keys[key as usize], transactions.versions[previous as usize].value);
+        let key = transactions.keys[key as usize];
+        let first = transactions.versions[previous as usize].value;
         let (involved, subject) =
             if reader == writer { (vec![writer], "") } else { (vec![writer, reader], "T2 ") };
         let what = format!("T1 appended {first} to key {key} and then {value}, but {subject}read a list");
@@ -326,7 +331,8 @@ fn add_element(
 ) {
     results.add(transactions, anomaly, || {
         let version = &transactions.versions[version as usize];
-        let (key, element) = (transactions.keys[version.key as usize], version.value);
+        let key = transactions.keys[version.key as usize];
+        let element = version.value;
         let end =
             if anomaly == Phenomenon::GarbageRead { "no transaction appended" } else { "is in it twice" };
         (vec![reader], format!("T1 read a list from key {key} with {element}, which {end}"))
@@ -336,7 +342,8 @@ fn add_element(
 fn add_aborted_read(transactions: &Transactions<'_>, reader: u32, version: u32, results: &mut Results) {
     results.add(transactions, Phenomenon::G1a, || {
         let version = &transactions.versions[version as usize];
-        let (key, element) = (transactions.keys[version.key as usize], version.value);
+        let key = transactions.keys[version.key as usize];
+        let element = version.value;
         let what = format!("T2 read a list from key {key} with {element}, which T1 appended, but T1 failed");
         (vec![version.writer, reader], what)
     });
@@ -352,7 +359,8 @@ fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, results
             Some(Outcome::Committed) => {
                 let Some(failed) = failed.take() else { continue };
                 results.add(transactions, Phenomenon::DirtyUpdate, || {
-                    let (key, element) = (transactions.keys[version.key as usize], version.value);
+                    let key = transactions.keys[version.key as usize];
+                    let element = version.value;
                     let what = format!(
                         "T2 appended {element} to key {key} after T1 had appended to it, but T1 failed"
                     );

@@ -163,8 +163,12 @@ impl Isolation {
     fn orders(&self) -> Vec<Order> {
         let includes = |name| self.level.included().contains(Level::expect_named(name));
         let mut orders = vec![Order::Data];
-        orders.extend(includes("strong-session-read-uncommitted").then_some(Order::Process));
-        orders.extend(includes("strong-read-uncommitted").then_some(Order::Realtime));
+        if includes("strong-session-read-uncommitted") {
+            orders.push(Order::Process);
+        }
+        if includes("strong-read-uncommitted") {
+            orders.push(Order::Realtime);
+        }
         orders
     }
 
@@ -281,7 +285,7 @@ fn find_among_updates(
 ) {
     let only_reads =
         |transaction| transactions.steps(transaction).iter().all(|step| step.action == Action::Read);
-    let is_read_only = Vec::from_iter((0..graph.transactions).map(only_reads));
+    let is_read_only: Vec<_> = (0..graph.transactions).map(only_reads).collect();
     match cycles::among_updates(graph, &is_read_only, meter) {
         Ok(cycle) => results.among_updates = cycle.map(|cycle| explain::cycle(transactions, order, &cycle)),
         Err(exhausted) => results.give_up(

@@ -87,7 +87,9 @@ impl Effects<'_> {
         let accesses = self.accesses;
         let first = self.before[operation as usize];
         self.seen_by[operation as usize] = operation;
-        let (mut seen, mut position, mut end) = (vec![operation], 0, first);
+        let mut seen = vec![operation];
+        let mut position = 0;
+        let mut end = first;
         // Collect the operations that it read from, directly or transitively, except those that took effect before it was invoked.
         while let Some(&next) = seen.get(position) {
             position += 1;
@@ -120,7 +122,8 @@ impl Effects<'_> {
         if self.positions[operation as usize] != NONE {
             return Ok(());
         }
-        let (index, first) = (self.order.len() as u32, self.before[operation as usize]);
+        let index = self.order.len() as u32;
+        let first = self.before[operation as usize];
         self.positions[operation as usize] = index;
         self.order.push(operation);
         let writes = self.accesses.writes(operation);
@@ -196,7 +199,8 @@ mod tests {
                 violation_at_percent: None,
             };
             let history = recipe.history(Seed(number as u64)).unwrap();
-            let (data, initial) = (DataModel::RwRegister, Initial::Value(Value::Nil));
+            let data = DataModel::RwRegister;
+            let initial = Initial::Value(Value::Nil);
             let transactions = Transactions::read(data, history.operations(), &initial).unwrap();
             let accesses = decider::accesses(&transactions, None, Order::Realtime);
             let moments = transactions.moments(transactions.with_effect());

@@ -143,7 +143,7 @@ impl Results {
                 || self.among_updates.is_some() && matches!(anomaly, Phenomenon::Cycle(..));
             is_like_violation && !anomaly.violated().contains(level)
         };
-        let cases = Vec::from_iter(self.cases.into_iter().filter(|(anomaly, _)| !is_repeated(*anomaly)));
+        let cases: Vec<_> = self.cases.into_iter().filter(|(anomaly, _)| !is_repeated(*anomaly)).collect();
         let anomalies = cases.into_iter().flat_map(|(anomaly, cases)| {
             let is_allowed = !anomaly.violated().contains(level);
             cases
@@ -158,7 +158,7 @@ impl Results {
             partitions: Vec::new(),
             evidence: self.violation.into_iter().chain(anomalies).collect(),
             levels,
-            held_before: Vec::from_iter(self.held_before),
+            held_before: self.held_before.into_iter().collect(),
             not_checked: Vec::new(),
             statistics,
         }

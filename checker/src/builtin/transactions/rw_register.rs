@@ -119,7 +119,8 @@ impl Registers {
     /// Returns the version order as constraints on the writers.
     pub fn order_of_writes(&self, transactions: &Transactions<'_>) -> Vec<Constraint> {
         let constraint = |&(earlier, later): &(u32, u32)| {
-            let (before, after) = (transactions.writer(earlier)?, transactions.writer(later)?);
+            let before = transactions.writer(earlier)?;
+            let after = transactions.writer(later)?;
             let key = transactions.versions[later as usize].key;
             (before != after).then_some(Constraint { before, after, reader: after, key })
         };
@@ -200,7 +201,8 @@ fn add_order_of_real_time(transactions: &Transactions<'_>, accesses: &[Access], 
             |transaction: u32| accesses[accesses.partition_point(|access| access.transaction < transaction)];
         let of_key = accesses.iter().map(|access| access.transaction);
         for (earlier, later) in transactions.in_real_time(of_key) {
-            let (before, after) = (access_of(earlier).last(), access_of(later).first());
+            let before = access_of(earlier).last();
+            let after = access_of(later).first();
             pairs.push((before, after, Assumption::LinearizableKeys));
         }
     }
@@ -220,7 +222,8 @@ fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]
         if !before.contains_key(&unknown) || is_committed(later) != Some(true) {
             continue;
         }
-        let (mut open, mut seen) = (vec![unknown], FxHashSet::default());
+        let mut open = vec![unknown];
+        let mut seen = FxHashSet::default();
         while let Some(version) = open.pop() {
             if is_committed(version) == Some(true) {
                 across.push((version, later));

@@ -145,13 +145,15 @@ fn search(
     dead_ends: usize,
     meter: &Meter<'_>,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
-    let (mut pace, mut account) = (Pace::new(meter), Account::open(meter));
+    let mut pace = Pace::new(meter);
+    let mut account = Account::open(meter);
     let mut failed: FxHashSet<Box<[u32]>> = FxHashSet::default();
     let bytes_of_set = size_of_val(&*order.heads) + 2 * size_of::<Box<[u32]>>();
     // The choice points: the length of the prefix, and the untried next operations.
     let mut choices: Vec<(usize, Vec<u32>)> = Vec::new();
     // The longest prefix so far, and the number of dead ends before it was found.
-    let (mut longest, mut failed_before) = (0, 0);
+    let mut longest = 0;
+    let mut failed_before = 0;
     loop {
         order.place_safe(&mut pace)?;
         if order.placed.len() > longest {
@@ -227,7 +229,8 @@ impl<'a> Order<'a> {
                 }
             }
         }
-        let (mut missing, mut chain_of) = (vec![0; number as usize], vec![NONE; number as usize]);
+        let mut missing = vec![0; number as usize];
+        let mut chain_of = vec![NONE; number as usize];
         for operation in 0..number {
             successors.edges_of(operation).iter().for_each(|edge| missing[edge.to as usize] += 1);
         }
@@ -312,7 +315,8 @@ impl<'a> Order<'a> {
 
     /// Places safe operations until none is ready.
     fn place_safe(&mut self, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
-        let (mut chain, mut unchanged) = (0, 0);
+        let mut chain = 0;
+        let mut unchanged = 0;
         while unchanged < self.chains.len() {
             pace.work(1)?;
             match self.ready(chain, &[]).filter(|operation| self.is_safe(*operation)) {
@@ -334,9 +338,11 @@ impl<'a> Order<'a> {
     /// there is a deadlock. It undoes these placements before it returns.
     fn is_deadlocked(&mut self, longest: usize, pace: &mut Pace<'_>) -> Result<bool, Exhausted> {
         let goal = self.number.min(longest + 2 * self.chains.len());
-        let (placed, claimed_by) = (self.placed.len(), self.claimed_by.clone());
+        let placed = self.placed.len();
+        let claimed_by = self.claimed_by.clone();
         let mut open = vec![false; self.accesses.keys];
-        let (mut chain, mut unchanged) = (0, 0);
+        let mut chain = 0;
+        let mut unchanged = 0;
         while unchanged < self.chains.len() && self.placed.len() < goal {
             pace.work(1)?;
             unchanged += 1;
@@ -400,8 +406,10 @@ mod tests {
 
     /// Returns a few transactions, each of which reads one of the last versions of some keys.
     fn transactions(rng: &mut Rng) -> Accesses {
-        let (number, keys) = (rng.random_range(3..16), rng.random_range(1..6));
-        let (staleness, reading) = (rng.random_range(1..5), rng.random_range(0.1..0.5));
+        let number = rng.random_range(3..16);
+        let keys = rng.random_range(1..6);
+        let staleness = rng.random_range(1..5);
+        let reading = rng.random_range(0.1..0.5);
         let sessions = if rng.random() { number } else { 3 };
         let mut accesses = Accesses::new(sessions as usize, keys as usize);
         let mut writers = vec![vec![INITIAL]; keys as usize];

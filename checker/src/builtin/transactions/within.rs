@@ -78,7 +78,8 @@ pub(super) fn accesses(
                     }
                     if was_read(transactions.data, steps, position, &before) {
                         results.add(transactions, Phenomenon::FutureRead, || {
-                            let (key, value) = (transactions.keys[step.key as usize], brief(step.value));
+                            let key = transactions.keys[step.key as usize];
+                            let value = brief(step.value);
                             let what = format!("T1 read {value} from key {key}, which it wrote later");
                             (vec![transaction], what)
                         });
@@ -192,7 +193,8 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, results: &mut
                 continue;
             }
             results.add(transactions, Phenomenon::GarbageRead, || {
-                let (key, other) = (transactions.keys[step.key as usize], brief(step.value));
+                let key = transactions.keys[step.key as usize];
+                let other = brief(step.value);
                 let what = format!(
                     "T1 read {} from key {key}, and T2 read {other}, but no transaction wrote either",
                     brief(value)

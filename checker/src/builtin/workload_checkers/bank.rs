@@ -93,7 +93,8 @@ fn check(
         transfers(operations).flat_map(|transfer| ["from", "to"].map(|end| transfer.value().get(end)));
     let transferring: BTreeSet<Text> = named.flatten().map(account).collect();
     let mut first_read: Option<BTreeSet<Text>> = None;
-    let (mut totals, mut negatives) = (Vec::new(), Vec::new());
+    let mut totals = Vec::new();
+    let mut negatives = Vec::new();
     for operation in operations {
         match operation.f() {
             "transfer" => continue,
@@ -234,7 +235,7 @@ fn name_matching(matching: &[&Operation<'_>]) -> (String, Vec<u64>) {
         };
         format!("#{} ({} from {from} to {to}, {outcome})", transfer.invoke_index(), amount(transfer))
     };
-    let names = Vec::from_iter(matching.iter().map(describe)).join(" or ");
+    let names = matching.iter().map(describe).collect::<Vec<_>>().join(" or ");
     (
         format!(". The difference matches transfer {names}"),
         matching.iter().map(|transfer| transfer.invoke_index()).collect(),
@@ -258,7 +259,8 @@ fn check_final_read(
     violations: &mut Violations,
 ) {
     for (name, initial) in balances(read.value()).unwrap_or_default() {
-        let (mut least, mut most) = (i128::from(initial), i128::from(initial));
+        let mut least = i128::from(initial);
+        let mut most = i128::from(initial);
         for transfer in transfers(operations) {
             let change = change(transfer, &name);
             match transfer.completion() {
@@ -281,7 +283,7 @@ fn check_final_read(
                 Completion::Fail { .. } => is_possible(-change(transfer, &name)),
                 Completion::Info { .. } => false,
             });
-            let (hint, context) = name_matching(&Vec::from_iter(matching));
+            let (hint, context) = name_matching(&matching.into_iter().collect::<Vec<_>>());
             let message = format!(
                 "account {name} ended with {balance}, but the transfers leave it with {expected}{hint}"
             );

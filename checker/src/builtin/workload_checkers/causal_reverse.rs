@@ -63,7 +63,8 @@ fn check(
         .ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", &initial_value))?
         .iter()
         .collect();
-    let (mut writes, mut numbers) = (Vec::new(), FxHashMap::default());
+    let mut writes = Vec::new();
+    let mut numbers = FxHashMap::default();
     for operation in operations.iter().filter(|operation| operation.f() == "write") {
         if matches!(operation.completion(), Completion::Fail { .. }) {
             continue;
@@ -117,7 +118,8 @@ fn check(
                 }
                 let missing = completed[..before].iter().find(|(_, write)| observed_by[*write] != read);
                 let Some((_, missing)) = missing else { continue };
-                let (missing, last) = (writes[*missing], writes[*last]);
+                let missing = writes[*missing];
+                let last = writes[*last];
                 let message = format!(
                     "a read returned {} but not {}, which was written earlier",
                     last.value(),

@@ -211,7 +211,8 @@ impl<'h> Logs<'h> {
             let polled_by = &mut self.records[record].polled_by;
             let ended_first = |first: &usize| operations[*first].completed_at() <= operation.completed_at();
             *polled_by = polled_by.filter(ended_first).or(Some(number));
-            let (offset, poll) = (offset.as_int(), Some(self.polls));
+            let offset = offset.as_int();
+            let poll = Some(self.polls);
             self.accesses.push(Access { operation: number, record, offset, poll });
         }
         Some(())

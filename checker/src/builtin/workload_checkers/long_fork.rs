@@ -61,7 +61,8 @@ fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations)
     let mut values: FxHashMap<&Value, &Value> = FxHashMap::default();
     // Edges from a write to a read that observes it, and from a read to a write that it misses. In this graph, the nodes of the
     // operations come first, followed by one node for the write of each key.
-    let (mut observed, mut missed) = (Vec::new(), Vec::new());
+    let mut observed = Vec::new();
+    let mut missed = Vec::new();
     for (read, operation) in operations.iter().enumerate() {
         if LONG_FORK.function(operation.f()).is_none() {
             return Err(LONG_FORK.unknown_function(operation).into());
@@ -101,10 +102,12 @@ fn check(operations: &[Operation<'_>], _: &Initial, violations: &mut Violations)
 /// Reports a cycle of alternating reads and writes.
 fn report(cycle: &[usize], operations: &[Operation<'_>], keys: &[&Value], violations: &mut Violations) {
     let key = |position: usize| keys[cycle[position % cycle.len()] - operations.len()];
-    let (mut involved, mut seen) = (Vec::new(), Vec::new());
+    let mut involved = Vec::new();
+    let mut seen = Vec::new();
     for (position, number) in cycle.iter().enumerate() {
         let Some(operation) = operations.get(*number) else { continue };
-        let (before, after) = (key(position + cycle.len() - 1), key(position + 1));
+        let before = key(position + cycle.len() - 1);
+        let after = key(position + 1);
         involved.push(operation);
         seen.push(format!("the write to key {before} but not the write to key {after}"));
     }

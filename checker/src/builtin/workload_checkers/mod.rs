@@ -42,7 +42,9 @@ fn is_marked_final(operation: &Operation<'_>) -> bool {
 fn has_final_phase(history: &History) -> bool {
     /// How long Maelstrom, and most tests of Jepsen, wait before their final reads.
     const RECOVERY_NS: u64 = 10_000_000_000;
-    let (mut updated_ns, mut read_ns, mut reads_throughout) = (None, None, false);
+    let mut updated_ns = None;
+    let mut read_ns = None;
+    let mut reads_throughout = false;
     for event in history.events().iter().filter(|event| event.process.is_client()) {
         match (&*event.f, event.kind) {
             ("read" | "dequeue" | "poll" | "fetch", EventKind::Invoke) => read_ns = Some(event.time_ns),
@@ -83,7 +85,8 @@ impl WorkloadChecker {
     ) -> Result<(), CheckError> {
         let likeliest = candidates.values.first().cloned().unwrap_or_default();
         for value in std::iter::once(Value::Nil).chain(candidates.values) {
-            let (initial, mut trial) = (Initial::Value(value), Violations::default());
+            let initial = Initial::Value(value);
+            let mut trial = Violations::default();
             (trial.recovered_at, trial.is_finished) = (violations.recovered_at, violations.is_finished);
             (self.check)(operations, &initial, &mut trial)?;
             if trial.verdict(self.model.name).validity != Validity::Invalid {

@@ -134,11 +134,13 @@ fn check(
     violations: &mut Violations,
 ) -> Result<(), CheckError> {
     let model = collection.model;
-    let (name, add) = (model.name, model.functions[0].names);
+    let name = model.name;
+    let add = model.functions[0].names;
     let initial_value = initial.of(None);
     let initial = elements(&initial_value)
         .ok_or_else(|| wrong_initial(name, "elements, such as [1 2]", &initial_value))?;
-    let (mut states, mut numbers) = (Vec::new(), FxHashMap::default());
+    let mut states = Vec::new();
+    let mut numbers = FxHashMap::default();
     let element =
         |value, began, added, known| Element { value, began, added, known, present: None, absent: None };
     for value in initial {
@@ -152,7 +154,9 @@ fn check(
         match (operation.f(), operation.completion()) {
             (f, Completion::Fail { .. }) if add.contains(&f) => {}
             (f, _) if add.contains(&f) => {
-                let (value, began, known) = (operation.value(), operation.invoked_at(), end(operation));
+                let value = operation.value();
+                let began = operation.invoked_at();
+                let known = end(operation);
                 let number = *numbers.entry(value).or_insert(states.len());
                 if number == states.len() {
                     states.push(element(value, began, Some(operation), known));
@@ -259,7 +263,9 @@ fn find_last_reads<'o, 'h>(
 
 /// Classifies each element. `converged_at` is the invocation of the first read with the field `final`.
 fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, violations: &mut Violations) {
-    let (mut stable, mut stale, mut never_read) = (0, 0, 0);
+    let mut stable = 0;
+    let mut stale = 0;
+    let mut never_read = 0;
     let mut latencies_ns = Vec::new();
     for Element { value, added, known, present, absent, .. } in states {
         let Some((known_at, known_ns)) = known else { continue };

@@ -93,7 +93,9 @@ fn check(
     let queue = Queue::default();
     let mut values = Values::with_initial(&initial.of(None))?;
     let mut unknown = 0;
-    let (mut enqueued_until, mut empty_at, mut unconfirmed) = (None, None, 0);
+    let mut enqueued_until = None;
+    let mut empty_at = None;
+    let mut unconfirmed = 0;
     for operation in operations {
         unconfirmed += usize::from(is_marked_final(operation));
         let Some((is_known, call)) = queue.meaning(operation)?.call() else { continue };

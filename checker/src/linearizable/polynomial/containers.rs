@@ -120,7 +120,8 @@ impl<'c> Values<'c> {
     pub fn new(operations: &[RoleInterval<'c>]) -> Option<Values<'c>> {
         let mut mentions: Vec<Mentions<'c>> = Vec::new();
         let mut by_value: FxHashMap<&'c Value, usize> = FxHashMap::default();
-        let (mut empties, mut crashed_removals) = (Vec::new(), Vec::new());
+        let mut empties = Vec::new();
+        let mut crashed_removals = Vec::new();
         for (position, operation) in (0_u32..).zip(operations) {
             let role = operation.call?;
             let (Role::Insert(value) | Role::Remove(value)) = role else {

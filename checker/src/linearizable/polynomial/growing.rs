@@ -60,14 +60,17 @@ pub(crate) enum Kind {
 impl Kind {
     /// Infers the type from the calls. Returns `None` if an append's legality or meaning could depend on the state.
     pub fn of<'v>(initial: &'v Value, roles: impl Iterator<Item = Role<'v>>) -> Option<Kind> {
-        let (mut are_texts, mut are_vectors, mut has_nil) = (true, true, false);
+        let mut are_texts = true;
+        let mut are_vectors = true;
+        let mut has_nil = false;
         let mut record = |written: &Value| {
             are_texts &= matches!(written, Value::String(_) | Value::Nil);
             are_vectors &= matches!(written, Value::Vector(_) | Value::List(_) | Value::Nil);
             has_nil |= written.is_nil();
         };
         record(initial);
-        let (mut appends_text, mut appends_other) = (false, false);
+        let mut appends_text = false;
+        let mut appends_other = false;
         for role in roles {
             match role {
                 Role::Write(value) | Role::CompareAndSet { new: value, .. } => record(value),

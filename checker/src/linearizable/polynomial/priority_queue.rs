@@ -58,7 +58,8 @@ fn postponed(container: &Container, order: Vec<u32>) -> Vec<u32> {
         return order;
     }
     let length = order.iter().max().map_or(0, |&greatest| greatest as usize + 1);
-    let (mut is_removal, mut is_empty) = (vec![false; length], vec![false; length]);
+    let mut is_removal = vec![false; length];
+    let mut is_empty = vec![false; length];
     for &(_, removal) in &container.crashed_removals {
         if let Some(is_removal) = is_removal.get_mut(removal as usize) {
             *is_removal = true;
@@ -67,7 +68,8 @@ fn postponed(container: &Container, order: Vec<u32>) -> Vec<u32> {
     for empty in &container.empties {
         is_empty[empty.operation as usize] = true;
     }
-    let (mut waiting, mut postponed) = (Vec::new(), Vec::with_capacity(order.len()));
+    let mut waiting = Vec::new();
+    let mut postponed = Vec::with_capacity(order.len());
     for operation in order {
         if is_removal[operation as usize] {
             waiting.push(operation);

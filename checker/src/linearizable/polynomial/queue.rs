@@ -145,7 +145,8 @@ fn enumeration(items: &[Item], end: u32) -> Option<Vec<u32>> {
 /// Places the operations as in lemma 2, up to the end of time.
 fn to_order(items: &[Item], order: &[u32], end: u32) -> Vec<u32> {
     let mut operations = Vec::with_capacity(2 * order.len());
-    let (mut inserted, mut inserted_at) = (0, 0);
+    let mut inserted = 0;
+    let mut inserted_at = 0;
     let mut removed_at = 0;
     for (number, &item) in order.iter().enumerate() {
         let item = &items[item as usize];

@@ -224,7 +224,8 @@ impl<'r> Clusters<'r> {
     /// Returns the zones of all blocks, unsorted, or `None` if a block is infeasible by itself.
     fn zones(&self) -> Option<Vec<Zone>> {
         let mut zones = Vec::new();
-        let (mut in_blocks, mut in_all) = (0, 0);
+        let mut in_blocks = 0;
+        let mut in_all = 0;
         for (value, cluster) in (0..).zip(&self.clusters) {
             if cluster.takes_effect {
                 in_all += 1;
@@ -301,7 +302,8 @@ impl Reads {
                 *cursor += 1;
             }
         };
-        let (ranked, length) = (clusters.ranked, clusters.ranked.length());
+        let ranked = clusters.ranked;
+        let length = clusters.ranked.length();
         if ranked.is_sorted {
             (0..length as u32).for_each(put);
         } else {

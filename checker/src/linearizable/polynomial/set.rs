@@ -239,7 +239,8 @@ impl Schedule<'_> {
     }
 
     fn removed_after(&mut self, value: &OnValue, insert: Option<(u32, Span)>, remove: u32) -> Option<()> {
-        let ((insert, enters), leaves) = (insert?, self.ranked.span(remove)?);
+        let (insert, enters) = insert?;
+        let leaves = self.ranked.span(remove)?;
         let present = || value.present.iter().filter_map(|&seen| Some((seen, self.ranked.completed(seen)?)));
         let seen_by = present().map(|(_, span)| span.by).min().unwrap_or(u32::MAX);
         let seen_from = present().map(|(_, span)| span.from).max().unwrap_or(0);

@@ -25,7 +25,8 @@ impl Maxima {
 
     /// Returns the position of the maximum in `from..to`, or `None` if all are 0.
     pub fn greatest(&self, from: usize, to: usize) -> Option<usize> {
-        let (mut low, mut high) = (self.leaves + from, self.leaves + to);
+        let mut low = self.leaves + from;
+        let mut high = self.leaves + to;
         let mut best = 0;
         let better = |best: usize, node: usize| {
             if best == 0 || self.greatest[node] > self.greatest[best] { node } else { best }
@@ -80,8 +81,10 @@ impl Cover {
 
     /// Decrements the counts in `from..to`.
     pub fn uncover(&mut self, from: usize, to: usize) {
-        let (mut low, mut high) = (self.leaves + from, self.leaves + to);
-        let (first, last) = (low, high - 1);
+        let mut low = self.leaves + from;
+        let mut high = self.leaves + to;
+        let first = low;
+        let last = high - 1;
         while low < high {
             if low % 2 == 1 {
                 self.add(low, -1);

@@ -260,7 +260,8 @@ impl<'c, 'r> Order<'c, 'r> {
         let mut held = Vec::with_capacity(operations.len() + 1);
         let mut invoked_by = Vec::with_capacity(operations.len());
         let mut held_until = vec![0; clusters.clusters.len()];
-        let (mut value, mut latest) = (INITIAL, 0);
+        let mut value = INITIAL;
+        let mut latest = 0;
         for (place, &position) in (0..).zip(&operations) {
             held.push(value);
             held_until[value as usize] = place + 1;

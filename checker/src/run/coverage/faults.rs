@@ -27,7 +27,8 @@ pub(super) fn tallies(run: &Run<'_>) -> BTreeMap<String, FaultCoverage> {
         active.entry(&fault.kind).or_default().push((fault.applied_ns, run.end_ns(fault)));
     }
     for (name, active) in active {
-        let (active, family) = (merged(active), families.entry(name.clone()).or_default());
+        let active = merged(active);
+        let family = families.entry(name.clone()).or_default();
         for operation in run.operations.iter().filter(|operation| overlaps(span(operation), &active)) {
             count(&mut family.operations, operation);
         }

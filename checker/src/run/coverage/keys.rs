@@ -38,7 +38,8 @@ fn in_final_phase(run: &Run<'_>) -> Option<Gap> {
             && tried[0].invoke_index() < final_reads
             && !tried.iter().any(|operation| is_answered(operation))
     })?;
-    let (function, key) = (function.to_owned(), key.to_string());
+    let function = function.to_owned();
+    let key = key.to_string();
     Some(Gap::FailsOnKey { function, key, is_certain: true, attempts: attempts(failed) })
 }
 
@@ -60,7 +61,8 @@ fn without_a_fault(run: &Run<'_>) -> Option<Gap> {
     let last_fault_ns = faults.last().map_or(0, |(_, end_ns)| *end_ns);
     let gap = |((key, function), failed): (&(&Value, &str), &Vec<&Operation<'_>>)| {
         let is_certain = is_due_to_the_key(run, failed) || is_always_rejected(run, failed);
-        let (function, key) = ((*function).to_owned(), key.to_string());
+        let function = (*function).to_owned();
+        let key = key.to_string();
         (is_certain || failed[0].invoke_time_ns() >= last_fault_ns).then(|| Gap::FailsOnKey {
             function,
             key,
@@ -79,7 +81,8 @@ fn is_due_to_the_key(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
     for operation in failed {
         by_node.entry(node_of(operation)).or_default().push(operation.invoke_time_ns());
     }
-    let (key, function) = (failed[0].key(), kind_of(failed[0]));
+    let key = failed[0].key();
+    let function = kind_of(failed[0]);
     by_node.into_iter().filter(|(_, times)| times.len() >= FAILURES_ON_A_KEY).any(|(node, times)| {
         // The first half, because a system that recovers during the last failures answers others meanwhile.
         let between = times[0]..times[times.len() / 2];
@@ -96,8 +99,10 @@ fn is_due_to_the_key(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
 /// Returns whether a node rejected every attempt on the key before any fault, although it served the key meanwhile and the function both
 /// before and afterwards. This needs no second key at the same time. Timeouts do not count, because a slow machine causes them too.
 fn is_always_rejected(run: &Run<'_>, failed: &[&Operation<'_>]) -> bool {
-    let (first, last) = (failed[0], failed[failed.len() - 1]);
-    let (from_ns, to_ns) = (first.invoke_time_ns(), last.invoke_time_ns());
+    let first = failed[0];
+    let last = failed[failed.len() - 1];
+    let from_ns = first.invoke_time_ns();
+    let to_ns = last.invoke_time_ns();
     let answered = || run.operations.iter().filter(|it| is_answered(it));
     let on_node = || answered().filter(|it| node_of(it) == node_of(first));
     let served_ns = || on_node().filter(|it| kind_of(it) == kind_of(first)).map(|it| it.invoke_time_ns());

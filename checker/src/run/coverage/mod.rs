@@ -120,7 +120,8 @@ fn not_simulated(history: &History) -> Option<String> {
 /// Counts the leaders that follow an earlier one of the same group.
 fn leader_changes(run: &Run<'_>, history: &History) -> Option<u64> {
     let groups = groups(history);
-    let (mut leaders, mut led_groups) = (0, BTreeSet::new());
+    let mut leaders = 0;
+    let mut led_groups = BTreeSet::new();
     for seen in &run.observations {
         if let Observation::Leader { node, .. } | Observation::Primary { node } = seen {
             leaders += 1;
@@ -133,12 +134,16 @@ fn leader_changes(run: &Run<'_>, history: &History) -> Option<u64> {
 /// Returns the situations that expose many bugs and did not occur.
 fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
     let mut gaps = Vec::new();
-    if !run.faults.is_empty() {
-        gaps.extend((coverage.leader_changes == Some(0)).then_some(Gap::NoLeaderChange));
+    if !run.faults.is_empty() && coverage.leader_changes == Some(0) {
+        gaps.push(Gap::NoLeaderChange);
     }
     if !run.faults.is_empty() && !run.operations.is_empty() {
-        gaps.extend((coverage.unknown_outcomes == 0).then_some(Gap::NoUnknownOutcome));
-        gaps.extend((coverage.retried_writes == Some(0)).then_some(Gap::NoRetriedWrite));
+        if coverage.unknown_outcomes == 0 {
+            gaps.push(Gap::NoUnknownOutcome);
+        }
+        if coverage.retried_writes == Some(0) {
+            gaps.push(Gap::NoRetriedWrite);
+        }
     }
     let first_success_ns = run.first_success_ns();
     if !run.faults.is_empty() && run.faults.iter().all(|fault| first_success_ns > Some(fault.began_ns)) {
@@ -156,6 +161,8 @@ fn missed_situations(run: &Run<'_>, coverage: &Coverage) -> Vec<Gap> {
     }
     let states: Vec<String> =
         is_reached.into_iter().filter(|(_, is_reached)| !is_reached).map(|(name, _)| name.clone()).collect();
-    gaps.extend((!states.is_empty()).then_some(Gap::StatesNotReached { states }));
+    if !states.is_empty() {
+        gaps.push(Gap::StatesNotReached { states });
+    }
     gaps
 }

@@ -62,7 +62,8 @@ pub(super) fn gaps(run: &Run<'_>, functions: &BTreeMap<String, FunctionCoverage>
 /// Returns what is missing to show that a function works. `during_faults` counts the operations of all functions during the faults.
 fn function_gap(run: &Run<'_>, name: &str, coverage: &FunctionCoverage, during_faults: u64) -> Option<Gap> {
     let FunctionCoverage { before, during, after } = coverage;
-    let (function, is_this) = (name.to_owned(), |operation: &&Operation<'_>| kind_of(operation) == name);
+    let function = name.to_owned();
+    let is_this = |operation: &&Operation<'_>| kind_of(operation) == name;
     if before.succeeded + during.succeeded + after.succeeded == 0 {
         return Some(Gap::NeverSucceeded {
             function,
@@ -100,8 +101,8 @@ fn mixed_transactions(run: &Run<'_>) -> Option<Gap> {
 fn deliveries(run: &Run<'_>) -> Option<Gap> {
     let finds_nothing =
         |it: &Operation<'_>| matches!(it.completion(), Completion::Ok { value: Value::Nil, .. });
-    let others =
-        Vec::from_iter(run.operations.iter().filter(|it| kind_of(it) == "dequeue" && !finds_nothing(it)));
+    let others: Vec<_> =
+        run.operations.iter().filter(|it| kind_of(it) == "dequeue" && !finds_nothing(it)).collect();
     (!others.is_empty() && !others.iter().any(|operation| is_ok(operation))).then(|| Gap::NeverSucceeded {
         function: "dequeue of an element".to_owned(),
         attempts: attempts(others),

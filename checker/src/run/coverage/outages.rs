@@ -121,7 +121,8 @@ fn periods(run: &Run<'_>) -> Vec<Period> {
     let main_end_ns = end_ns(main);
     let faults = run.active_ns();
     let mut periods = Vec::new();
-    let (mut from_ns, mut recovery_ns) = (0, 0);
+    let mut from_ns = 0;
+    let mut recovery_ns = 0;
     for (began_ns, ended_ns) in faults.into_iter().chain([(u64::MAX, u64::MAX)]) {
         periods.push(Period { from_ns, until_ns: began_ns.min(main_end_ns), recovery_ns });
         // Nodes may have to start again, and peers that back off exponentially may wait as long as the fault lasted.
@@ -148,7 +149,8 @@ fn outages<'a, 'h>(
     let mut outages = Vec::new();
     for period in periods {
         let up_to = |time_ns: u64| completed.partition_point(|operation| completed_ns(operation) <= time_ns);
-        let (mut from_ns, mut recovery_ns) = (period.from_ns, period.recovery_ns);
+        let mut from_ns = period.from_ns;
+        let mut recovery_ns = period.recovery_ns;
         for alike in completed[up_to(period.from_ns)..up_to(period.until_ns)]
             .chunk_by(|a, b| is_answered(a) == is_answered(b))
         {

@@ -32,8 +32,11 @@ pub(super) struct Run<'h> {
 
 impl<'h> Run<'h> {
     pub fn of(history: &'h History) -> Option<Run<'h>> {
-        let (mut planned, mut recovery, mut final_reads, mut is_custom, mut all) =
-            (None, None, None, false, Vec::new());
+        let mut planned = None;
+        let mut recovery = None;
+        let mut final_reads = None;
+        let mut is_custom = false;
+        let mut all = Vec::new();
         let mut commands_ns = Vec::new();
         for (event, seen) in observations(history) {
             if let Observation::Planned(plan) = seen {

@@ -113,7 +113,8 @@ impl Available {
         let seconds = |span: &Span| (span.duration().as_secs_f64(), span.from_ns as f64 / 1e9);
         let mut violations = Vec::new();
         if let Some(limit) = self.longest.filter(|limit| longest.duration() > *limit) {
-            let ((duration, from), limit_s) = (seconds(longest), limit.as_secs_f64());
+            let (duration, from) = seconds(longest);
+            let limit_s = limit.as_secs_f64();
             let message = format!(
                 "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is {limit_s:.1} s (--max-outage)"
             );
@@ -128,7 +129,8 @@ impl Available {
             violations.push((message, longest.from_ns));
         }
         if let Some(limit) = self.recovery.filter(|limit| recovery.duration() > *limit) {
-            let ((duration, from), limit_s) = (seconds(recovery), limit.as_secs_f64());
+            let (duration, from) = seconds(recovery);
+            let limit_s = limit.as_secs_f64();
             let message = format!(
                 "the system did not recover for {duration:.1} s after the end of a fault, from {from:.1} s on; the limit is \
                  {limit_s:.1} s (--max-recovery)"

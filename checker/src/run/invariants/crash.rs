@@ -165,7 +165,8 @@ fn message_at(log: &[String], position: usize) -> String {
 /// An error on the line before counts too, because the report may say no more than "exiting".
 fn with_origin(log: &[String], position: usize) -> String {
     let report = message_at(log, position);
-    let (before, after) = (&log[..position], &log[position + 1..]);
+    let before = &log[..position];
+    let after = &log[position + 1..];
     let mut earlier = messages(before).skip(1).map(|position| before[position].as_str());
     let origin =
         if earlier.next().is_some_and(|line| line.starts_with("The above exception was the direct cause")) {
@@ -254,7 +255,7 @@ mod tests {
     ];
 
     fn crash(status: &str, log: &str) -> Evidence {
-        evidence("n1", status, &Vec::from_iter(log.lines().map(str::to_owned)), None, 0)
+        evidence("n1", status, &log.lines().map(str::to_owned).collect::<Vec<_>>(), None, 0)
     }
 
     #[test]

@@ -56,7 +56,8 @@ pub const RECOVERY: Observed = Observed { name: "recovery", check: recovery };
 type Claim<'a> = ((Option<&'a String>, u64), String, String);
 
 fn one_leader_per_term(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
-    let (groups, mut seen) = (groups(history), Vec::new());
+    let groups = groups(history);
+    let mut seen = Vec::new();
     for (event, observation) in well_formed(history)? {
         if let Observation::Leader { node, term } = observation {
             seen.push((event.index, ((groups.get(&node), term), node.clone(), node)));
@@ -68,7 +69,8 @@ fn one_leader_per_term(history: &History, name: &str) -> Result<CheckVerdict, Ch
 }
 
 fn replicas_agree(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
-    let (groups, mut seen) = (groups(history), Vec::new());
+    let groups = groups(history);
+    let mut seen = Vec::new();
     for (event, observation) in well_formed(history)? {
         if let Observation::Digest { node, applied, digest } = observation {
             let state = format!("{node} has {digest}");
@@ -125,7 +127,8 @@ fn aftermaths_ns(history: &History, counts: fn(&AppliedFault) -> bool) -> Vec<(u
 }
 
 fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
-    let (mut events, mut crashed) = (0_u64, Vec::new());
+    let mut events = 0_u64;
+    let mut crashed = Vec::new();
     let mut restarts = BTreeMap::<String, u64>::new();
     let aftermaths = aftermaths_ns(history, |fault| fault.took_effect == Some(true));
     // An effect may show only when its fault is undone, and a partition that leaks can still have dropped most packets.
@@ -156,12 +159,12 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
         };
         // A process that has lived through a fault may notice a broken connection only when it next uses it.
         let began_ns = last_exits_ns.insert(node.clone(), event.time_ns).unwrap_or(0);
-        let survived = Vec::from_iter(
-            aftermaths
-                .iter()
-                .find(|(from_ns, _)| *from_ns >= began_ns)
-                .map(|(from_ns, _)| (*from_ns, u64::MAX)),
-        );
+        let survived: Vec<_> = aftermaths
+            .iter()
+            .find(|(from_ns, _)| *from_ns >= began_ns)
+            .map(|(from_ns, _)| (*from_ns, u64::MAX))
+            .into_iter()
+            .collect();
         if is_explained_by(&aftermaths) {
             *restarts.entry(node).or_default() += 1;
         } else if is_explained_by(&doubtful) {
@@ -178,7 +181,7 @@ fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError>
     }
     let mut verdict = verdict(name, vec![("events", events.into())], crashed);
     if verdict.validity == Validity::Valid && !restarts.is_empty() {
-        let counts = Vec::from_iter(restarts.iter().map(|(node, count)| format!("{node} {count} ×")));
+        let counts: Vec<_> = restarts.iter().map(|(node, count)| format!("{node} {count} ×")).collect();
         verdict.reason = format!("exited during faults and was restarted: {}", counts.join(", "));
     }
     if verdict.validity == Validity::Valid
@@ -220,7 +223,8 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
 }
 
 fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
-    let (mut seen, mut liveness) = (Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut liveness = Vec::new();
     for (event, observation) in well_formed(history)? {
         if let Observation::Recovery { recovered, what, after_ms } = observation {
             seen.push((event.index, (recovered, what, after_ms)));

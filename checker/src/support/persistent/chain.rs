@@ -96,7 +96,8 @@ impl<T: PartialEq> PartialEq for Chain<T> {
         if self.len() != other.len() || self.hash() != other.hash() {
             return false;
         }
-        let (mut a, mut b) = (self.last.as_ref(), other.last.as_ref());
+        let mut a = self.last.as_ref();
+        let mut b = other.last.as_ref();
         while let (Some(link_a), Some(link_b)) = (a, b) {
             if Arc::ptr_eq(link_a, link_b) {
                 return true;

@@ -44,7 +44,8 @@ pub fn history_of(ops: &[Op]) -> (History, Vec<(u64, Option<u64>)>) {
     ends.sort_unstable();
     let mut indices = vec![(0, None); ops.len()];
     let events = ends.iter().enumerate().map(|(index, &(time, position, is_completion))| {
-        let (index, op) = (index as u64, &ops[position]);
+        let index = index as u64;
+        let op = &ops[position];
         if is_completion {
             indices[position].1 = Some(index);
         } else {

@@ -22,7 +22,8 @@ const LEVELS: [&str; 6] = [
 
 #[expect(clippy::disallowed_methods, reason = "the test runs another checker")]
 fn verdict_of_adya(history: &History, data: DataModel, level: &str) -> Validity {
-    let (file, mut text) = (concat!(env!("CARGO_TARGET_TMPDIR"), "/adya.edn"), Vec::new());
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/adya.edn");
+    let mut text = Vec::new();
     write_edn(&mut text, history.events()).unwrap();
     std::fs::write(file, text).unwrap();
     let program = std::env::var("ADYA").expect("`cargo xtask test --all` installs adya, and sets ADYA");
@@ -39,7 +40,9 @@ fn verdict_of_adya(history: &History, data: DataModel, level: &str) -> Validity 
 #[test]
 #[ignore = "nightly: it needs adya"]
 fn each_violation_that_adya_finds_is_found() {
-    let (mut both_valid, mut both_invalid, mut only_ours) = (0, 0, 0);
+    let mut both_valid = 0;
+    let mut both_invalid = 0;
+    let mut only_ours = 0;
     for number in 0..400 {
         let mut rng = Seed(number as u64).fork("adya").rng();
         let store =

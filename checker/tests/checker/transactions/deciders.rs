@@ -86,7 +86,8 @@ fn long_fork_lost_update_and_write_skew_separate_the_strong_levels() {
 
 #[test]
 fn a_level_without_a_decider_is_violated_if_a_weaker_one_is() {
-    let (parallel, atomic) = ("parallel-snapshot-isolation", "update-atomic");
+    let parallel = "parallel-snapshot-isolation";
+    let atomic = "update-atomic";
     assert_levels(LISTS, "ax1 ay1, rx1 ry", &[], &[parallel, atomic], &[]);
     assert_levels(REGISTERS, "wx1, rx1 wx2, rx2 wy1, ry1 rx1", &[], &[parallel], &[atomic]);
     // Both allow a long fork.
@@ -149,7 +150,8 @@ fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
 #[test]
 fn a_failed_search_names_a_few_transactions_without_a_commit_order() {
     let history = mini::history(REGISTERS, "2: wz1; 0: wx3; 2: rz1 wz2; 1: rx3 wx4 wy1; 0: ry wx5; 3: rz2");
-    let (level, assumption) = (level("snapshot-isolation"), Assumption::SequentialKeys);
+    let level = level("snapshot-isolation");
+    let assumption = Assumption::SequentialKeys;
     let verdict = check_operations(&history, Isolation { level, assumption, ..Isolation::of(REGISTERS) });
     let Some(Evidence::Broken(Broken { events, .. })) = verdict.evidence.first() else {
         panic!("{verdict:#?}")
@@ -226,7 +228,8 @@ struct Case {
 }
 
 fn random(data: DataModel, rng: &mut Rng) -> Case {
-    let (number, keys) = (rng.random_range(2..6), rng.random_range(1..4));
+    let number = rng.random_range(2..6);
+    let keys = rng.random_range(1..4);
     let mut some =
         |probability: f64| (0..keys).filter(|_| rng.random_bool(probability)).collect::<Vec<usize>>();
     let written: Vec<Vec<usize>> = (0..number).map(|_| some(0.45)).collect();
@@ -373,7 +376,8 @@ fn satisfies_axiom(
     let has_conflict =
         |one: usize, other: usize| txns[one].writes.iter().any(|key| txns[other].writes.contains(key));
     let is_cause = |one: usize, other: usize| {
-        let (mut reached, mut open) = (vec![false; txns.len()], vec![other]);
+        let mut reached = vec![false; txns.len()];
+        let mut open = vec![other];
         while let Some(txn) = open.pop() {
             for before in all().filter(|before| is_direct(*before, txn)) {
                 if !std::mem::replace(&mut reached[before], true) {
@@ -455,7 +459,7 @@ fn is_update_serializable(case: &Case) -> bool {
     let (queries, updates): (Vec<usize>, Vec<usize>) =
         (0..txns.len()).partition(|txn| txns[*txn].writes.is_empty());
     let writers = |order: &[usize], key: usize| {
-        Vec::from_iter(order.iter().copied().filter(|txn| txns[*txn].writes.contains(&key)))
+        order.iter().copied().filter(|txn| txns[*txn].writes.contains(&key)).collect::<Vec<_>>()
     };
     let can_follow = |txn: usize, earlier: &[usize]| {
         txns[txn].reads.iter().all(|(key, shown)| match case.data {
@@ -485,14 +489,17 @@ fn is_update_serializable(case: &Case) -> bool {
 /// Returns four updates of one key each, and three queries. Long forks and write skews are common among them.
 fn updates_and_queries(data: DataModel, rng: &mut Rng) -> Case {
     let written = [0, 1, 2, rng.random_range(2..4)];
-    let writers = Vec::from_iter((0..4).map(|key| Vec::from_iter((0..4).filter(|txn| written[*txn] == key))));
-    let txns = Vec::from_iter((0..7).map(|txn| {
-        let writes = Vec::from_iter(written.get(txn).copied());
-        let keys =
-            Vec::from_iter((0..4).filter(|_| rng.random_bool(if writes.is_empty() { 0.7 } else { 0.2 })));
-        let reads = keys.into_iter().map(|key| (key, shown(data, &writers[key], txn, rng))).collect();
-        Txn { session: txn as u64, is_long: false, reads, writes }
-    }));
+    let writers: Vec<_> =
+        (0..4).map(|key| (0..4).filter(|txn| written[*txn] == key).collect::<Vec<_>>()).collect();
+    let txns: Vec<_> = (0..7)
+        .map(|txn| {
+            let writes: Vec<_> = written.get(txn).copied().into_iter().collect();
+            let keys: Vec<_> =
+                (0..4).filter(|_| rng.random_bool(if writes.is_empty() { 0.7 } else { 0.2 })).collect();
+            let reads = keys.into_iter().map(|key| (key, shown(data, &writers[key], txn, rng))).collect();
+            Txn { session: txn as u64, is_long: false, reads, writes }
+        })
+        .collect();
     Case { data, txns, appends: Vec::new() }
 }
 
@@ -500,13 +507,14 @@ fn updates_and_queries(data: DataModel, rng: &mut Rng) -> Case {
 fn update_serializability_is_that_of_adya() {
     let number_of_histories = histories(3_000);
     for data in DataModel::ALL {
-        let (mut only_this_holds, mut behind_a_fork) = (0, 0);
+        let mut only_this_holds = 0;
+        let mut behind_a_fork = 0;
         for number in 0..number_of_histories {
             let generate = if number % 3 == 0 { random } else { updates_and_queries };
             let case = generate(data, &mut Seed(0xad1a).fork_index(number).rng());
             let verdict = check_level(data, &history_of(&case), level("update-serializable"));
             let is_satisfied = is_update_serializable(&case);
-            let writes = Vec::from_iter(case.txns.iter().flat_map(|txn| &txn.writes));
+            let writes: Vec<_> = case.txns.iter().flat_map(|txn| &txn.writes).collect();
             let is_decidable = match data {
                 DataModel::ListAppend => verdict.levels.as_ref().unwrap().unordered_values == 0,
                 DataModel::RwRegister => !is_satisfied && writes.is_sorted_by(|a, b| a < b),

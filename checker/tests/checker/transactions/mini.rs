@@ -42,7 +42,9 @@ struct Transaction {
 
 impl Transaction {
     fn of(data: DataModel, text: &str) -> Transaction {
-        let (mut invoked, mut completed, mut end) = (Vec::new(), Vec::new(), EventKind::Ok);
+        let mut invoked = Vec::new();
+        let mut completed = Vec::new();
+        let mut end = EventKind::Ok;
         for word in text.split_whitespace() {
             if let Some(kind) = EventKind::named(word) {
                 end = kind;

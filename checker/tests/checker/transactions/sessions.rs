@@ -31,7 +31,8 @@ fn parse(text: &str) -> Vec<Op> {
     let value = |text: &str| text.parse().map_or(Value::Nil, Value::Int);
     let operation = |word: &str| {
         let (word, is_known) = word.strip_suffix('?').map_or((word, true), |word| (word, false));
-        let (f, values) = (&word[1..2], &word[3..]);
+        let f = &word[1..2];
+        let values = &word[3..];
         let (read, written) = match f {
             "r" => (Some(value(values)), None),
             "w" => (None, Some(value(values))),
@@ -296,7 +297,8 @@ impl Oracle<'_> {
                 }
             }
             for earlier in 0..later {
-                let (first, second) = (&self.ops[earlier], &self.ops[later]);
+                let first = &self.ops[earlier];
+                let second = &self.ops[later];
                 if first.process != second.process || !first.is_known {
                     continue;
                 }
@@ -342,7 +344,8 @@ impl Oracle<'_> {
 
     /// Returns whether the operations can be issued so that every read comes after the write that it returns.
     fn is_acyclic(&self) -> bool {
-        let (ops, mut issued): (_, Set) = (self.ops, 0);
+        let ops = self.ops;
+        let mut issued: Set = 0;
         for op in (0..ops.len()).cycle().take(ops.len() * ops.len()) {
             let earlier =
                 (0..op).filter(|other| ops[*other].is_known && ops[*other].process == ops[op].process);
@@ -379,7 +382,9 @@ fn is_sequential(ops: &[Op], source: &[Option<usize>], placed: Set, order: &mut 
             return false;
         }
         let length = order.len();
-        order.extend(ops[next].written.is_some().then_some(next));
+        if ops[next].written.is_some() {
+            order.push(next);
+        }
         let is_sequential = is_sequential(ops, source, placed | 1 << next, order);
         order.truncate(length);
         is_sequential

@@ -73,7 +73,9 @@ struct Running {
 pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History {
     // The committed values of each key, with their commit numbers.
     let mut committed: Vec<Vec<(i64, usize)>> = vec![Vec::new(); size.keys];
-    let (mut commits, mut fresh, mut begun) = (0, 0, 0);
+    let mut commits = 0;
+    let mut fresh = 0;
+    let mut begun = 0;
     let mut drafts: Vec<Draft> = Vec::new();
     let mut processes: Vec<u64> = (0..size.clients as u64).collect();
     let mut running: Vec<Option<Running>> = (0..size.clients).map(|_| None).collect();

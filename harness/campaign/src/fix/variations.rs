@@ -301,7 +301,8 @@ mod tests {
         for percent in [1, 3, 10, 30] {
             let is_called_fixed = |trial: &u64| {
                 let fails = |run: u64| Seed(*trial).fork_index(run).0 % 100 < percent;
-                let (mut failed, mut runs) = (0, 0);
+                let mut failed = 0;
+                let mut runs = 0;
                 while failed < ENOUGH_VIOLATIONS && runs < MAX_RUNS_BEFORE {
                     failed += u64::from(fails(runs));
                     runs += 1;

@@ -51,7 +51,8 @@ impl Campaign {
         jobs: Option<u64>,
         out: &Path,
     ) -> anyhow::Result<Campaign> {
-        let (options, directory) = (&gate.campaigns[name], out.join(name));
+        let options = &gate.campaigns[name];
+        let directory = out.join(name);
         output::create(&directory, Content::Runs).with_context(|| directory.display().to_string())?;
         write_file(&directory.join("campaign.toml"), options.to_toml())?;
         let seeds = match (&options.violation, options.seed) {

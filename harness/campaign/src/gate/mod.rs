@@ -302,7 +302,8 @@ impl Gate {
     fn record(&mut self, index: usize, runs: Vec<RunResult>) {
         let started = Instant::now();
         for mut run in runs {
-            let (campaign, new) = (&self.campaigns[index], self.new_violations(index, &run));
+            let campaign = &self.campaigns[index];
+            let new = self.new_violations(index, &run);
             if !new.is_empty() {
                 match campaign.reproduce(&mut run, &new, &self.runner_of(index)) {
                     // Discard interrupted repetitions: they do not show how often the violation recurs.
@@ -335,7 +336,8 @@ impl Gate {
 
 /// Returns a runner whose runs and sweeps continue past the violations that have a waiver in `known`.
 fn with_waivers(runner: &Runner, campaign: &str, known: Waivers) -> Runner {
-    let (mut runner, campaign) = (runner.clone(), campaign.to_owned());
+    let mut runner = runner.clone();
+    let campaign = campaign.to_owned();
     runner.known = known
         .keys()
         .filter_map(|key| Some(key.strip_prefix(&campaign)?.strip_prefix('/')?.to_owned()))

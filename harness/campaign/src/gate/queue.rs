@@ -184,7 +184,8 @@ async fn execute_in_background(
     run: &QueuedRun,
     execute: impl Fn(&QueuedRun) -> RunResult + Send + 'static,
 ) -> RunResult {
-    let (seed, run) = (run.seed, run.clone());
+    let seed = run.seed;
+    let run = run.clone();
     if message.info().is_ok_and(|info| info.delivered > MAX_DELIVERIES) {
         return RunResult::failed(
             seed,
@@ -229,7 +230,8 @@ impl Queue {
     /// Connects to the server, and creates the stream if it is missing.
     async fn open(address: &ServerAddr, log: fn(&str)) -> anyhow::Result<Queue> {
         let failed = |error: &dyn Display| {
-            let (host, port) = (address.host(), address.port());
+            let host = address.host();
+            let port = address.port();
             anyhow!("--queue: no NATS JetStream at {host}:{port} ({error}). Start it with `nats-server -js`")
         };
         let mut options = ConnectOptions::new();

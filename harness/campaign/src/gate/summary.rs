@@ -134,7 +134,9 @@ impl<'a> Summary<'a> {
     pub fn of(results: &'a Results, missing_shards: Vec<u64>) -> Summary<'a> {
         let mut campaigns: BTreeMap<&str, Counts> = BTreeMap::new();
         let mut violations: BTreeMap<String, ViolationKind<'a>> = BTreeMap::new();
-        let (mut first_error, mut undecided, mut excused) = (None, BTreeMap::new(), Vec::new());
+        let mut first_error = None;
+        let mut undecided = BTreeMap::new();
+        let mut excused = Vec::new();
         for (name, runs) in &results.campaigns {
             let counts = campaigns.entry(name).or_default();
             for run in runs {
@@ -312,7 +314,7 @@ impl<'a> Summary<'a> {
             let _ = writeln!(text, "sweep of {campaign}: {swept}");
             let errors =
                 swept.excused_errors.iter().map(|error| format!("{} × {}", error.count, error.message));
-            text += &first_lines(&format!("excused in {campaign}"), &Vec::from_iter(errors));
+            text += &first_lines(&format!("excused in {campaign}"), &errors.into_iter().collect::<Vec<_>>());
         }
         for (campaign, sentences) in &self.not_covered {
             text += &first_lines(&format!("not covered by {campaign}"), sentences);

@@ -312,10 +312,10 @@ fn shards_of_different_gates_are_not_joined() {
 
 #[test]
 fn results_can_move_to_another_directory_and_are_read_back() {
-    let (here, there) =
-        (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
-    let (here, there) =
-        (here.path().canonicalize().expect("a path"), there.path().canonicalize().expect("a path"));
+    let here = tempfile::tempdir().expect("a directory");
+    let there = tempfile::tempdir().expect("a directory");
+    let here = here.path().canonicalize().expect("a path");
+    let there = there.path().canonicalize().expect("a path");
     let mut results = whole(vec![invalid(1, &["linearizable"])], &[("a/replicas-agree", 10)]);
     let reproduction = |directory: &Path| Reproduction {
         testbed: Default::default(),

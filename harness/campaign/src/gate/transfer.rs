@@ -39,7 +39,8 @@ pub async fn send(server: &jetstream::Context, gate: &str, directory: PathBuf) -
 
 /// Returns an archive that [`send`] has stored, and deletes it from the server.
 pub async fn fetch(server: &jetstream::Context, gate: &str, number: u64) -> Result<Vec<u8>> {
-    let (store, name) = (server.get_object_store(BUCKET).await?, format!("{gate}-{number}"));
+    let store = server.get_object_store(BUCKET).await?;
+    let name = format!("{gate}-{number}");
     let mut packed = Vec::new();
     let mut object = timeout(TIMEOUT, store.get(&name)).await??.take(MAX_PACKED_BYTES as u64 + 1);
     timeout(TIMEOUT, object.read_to_end(&mut packed)).await??;
@@ -109,7 +110,8 @@ mod tests {
     #[test]
     fn a_hostile_archive_writes_only_plain_files_into_its_run() {
         let out = tempfile::tempdir().unwrap();
-        let (out, config) = (out.path(), ("test.toml", Regular));
+        let out = out.path();
+        let config = ("test.toml", Regular);
         let whole = hostile(&[config, ("up", Symlink), ("hard", Link), ("up/file", Regular)]);
         for refused in [&hostile(&[config, ("../file", Regular)]), &hostile(&[]), &whole[..whole.len() / 2]] {
             assert!(unpack(refused, out, "a", 1).is_err());

@@ -248,7 +248,8 @@ impl Ledger {
         if (!is_decided || result.sweep.is_some()) && interrupt::received().is_some() {
             return;
         }
-        let (campaign, result) = (campaign.to_owned(), Box::new(result.clone()));
+        let campaign = campaign.to_owned();
+        let result = Box::new(result.clone());
         let entry = if is_decided || result.obstacle.is_none() {
             Entry::Ended { campaign, result, spent: self.spent() }
         } else {
@@ -391,7 +392,7 @@ impl Ledger {
         for attempt in unsettled {
             let on_violation = |result: &RunResult| {
                 let earlier = self.violations(&attempt.campaign, attempt.seed);
-                let known = Vec::from_iter(earlier.iter().flat_map(|run| &run.violates).map(|it| &it.id));
+                let known: Vec<_> = earlier.iter().flat_map(|run| &run.violates).map(|it| &it.id).collect();
                 if attempt.is_own && result.violates.iter().any(|it| !known.contains(&&it.id)) {
                     self.add_salvaged(&attempt, result);
                 }

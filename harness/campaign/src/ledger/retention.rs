@@ -63,9 +63,9 @@ impl Retention {
             return Ok(());
         }
         let violations = summary.violations.iter().map(|violation| violation.identity());
-        let mut kinds = BTreeSet::from_iter(
-            violations.map(|(name, clock, undecided)| Kind::InSeries(name.to_owned(), clock, undecided)),
-        );
+        let mut kinds: BTreeSet<_> = violations
+            .map(|(name, clock, undecided)| Kind::InSeries(name.to_owned(), clock, undecided))
+            .collect();
         if summary.validity == Some(Validity::Invalid) {
             kinds.extend(
                 Violation::all(&directory.read_verdict()?).iter().map(|it| Kind::InGate(it.id.to_string())),
@@ -141,7 +141,7 @@ impl Retention {
     pub fn summary(&self) -> String {
         let parts = [("the nodes' data", self.without_data), ("the history, logs and report", self.trimmed)];
         let parts = parts.iter().filter(|(_, runs)| *runs > 0);
-        let parts = Vec::from_iter(parts.map(|(what, runs)| format!("{what} of {runs}")));
+        let parts: Vec<_> = parts.map(|(what, runs)| format!("{what} of {runs}")).collect();
         if parts.is_empty() {
             return String::new();
         }

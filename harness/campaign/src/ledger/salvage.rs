@@ -55,7 +55,7 @@ impl Attempt {
         let Ok(history) = RunDirectory::open(&self.directory).and_then(|run| run.read_history()) else {
             return false;
         };
-        let seen = Vec::from_iter(observations(&history).map(|(_, seen)| seen));
+        let seen: Vec<_> = observations(&history).map(|(_, seen)| seen).collect();
         seen.contains(&Observation::RunEnded)
             && !seen.iter().any(|it| {
                 matches!(it, Observation::HostLost { is_final: true, .. } | Observation::StoppedEarly { .. })

@@ -32,7 +32,7 @@ pub(super) fn perform_with_output_hidden(
 ) -> Result<Ran> {
     let here = std::env::current_dir()?;
     let named = visibility::named(&here, config, system);
-    let named = Vec::from_iter(named.iter().filter_map(|path| path.canonicalize().ok()));
+    let named: Vec<_> = named.iter().filter_map(|path| path.canonicalize().ok()).collect();
     let mut hidden = visibility::output(directory, &here, system);
     hidden.retain(|output| !named.iter().any(|path| path.starts_with(output)));
 

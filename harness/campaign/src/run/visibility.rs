@@ -17,7 +17,7 @@ pub(super) fn programs(system: &System) -> Vec<PathBuf> {
 pub(super) fn named(here: &Path, config: &TestConfig, system: &System) -> Vec<PathBuf> {
     let files =
         programs(system).into_iter().chain([&config.workload, &config.model].map(|file| here.join(file)));
-    let mut visible = Vec::from_iter(files.filter_map(|file| Some(file.parent()?.to_owned())));
+    let mut visible: Vec<_> = files.filter_map(|file| Some(file.parent()?.to_owned())).collect();
     let words = config.command.iter().map(String::as_str).chain(config.finally.split_whitespace());
     let named = words.map(|word| here.join(word)).filter(|path| path.exists());
     visible.extend(named.map(|path| if path.is_dir() { path } else { path.with_file_name("") }));

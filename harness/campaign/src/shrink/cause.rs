@@ -38,9 +38,11 @@ pub(super) type Perform<'a> = &'a dyn Fn(&[Continuation]) -> Vec<Option<bool>>;
 pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
     let first_count = |untested: usize| if ids.len() > FEW_FAULTS { untested.div_ceil(2) } else { 1 };
     // The latest first: if time runs out, the untested ones are the least suspect.
-    let (mut end, mut count) = (faults.len(), first_count(faults.len()));
+    let mut end = faults.len();
+    let mut count = first_count(faults.len());
     while end > 0 {
-        let (start, mut kept) = (end - count, others(faults, ids, end - 1));
+        let start = end - count;
+        let mut kept = others(faults, ids, end - 1);
         kept.drain(start..end - 1);
         let fails = perform(&[Continuation { at_ns: just_before(&faults[start]), number: None, kept }])[0];
         if fails == Some(false) && count > 1 {
@@ -58,7 +60,8 @@ pub(super) fn screen(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, 
 /// Tries other seeds for the faults that [`screen`] has not ruled out. Calls `tell` with each new result.
 pub(super) fn confirm(faults: &mut [Suspect], ids: &[u64], perform: Perform<'_>, tell: &dyn Fn(&Suspect)) {
     for position in (0..faults.len()).rev() {
-        let (without, fault) = (others(faults, ids, position), &mut faults[position]);
+        let without = others(faults, ids, position);
+        let fault = &mut faults[position];
         if fault.fails_without == Some(false) {
             examine(fault, &[&without[..], &[ids[position]]].concat(), &without, perform);
             if fault.with.runs > 0 || fault.without.failed > 0 {
@@ -295,9 +298,10 @@ mod tests {
 
     #[test]
     fn one_culprit_among_many_faults_takes_few_runs() {
-        let ids = Vec::from_iter(1..=60);
+        let ids: Vec<_> = (1..=60).collect();
         for culprit in &ids {
-            let (mut faults, runs) = (vec![Suspect::default(); ids.len()], Cell::new(0));
+            let mut faults = vec![Suspect::default(); ids.len()];
+            let runs = Cell::new(0);
             let perform: Perform<'_> = &|batch| {
                 runs.set(runs.get() + 1);
                 vec![Some(batch[0].kept.contains(culprit))]

@@ -209,8 +209,8 @@ pub struct Search<'a> {
 impl Search<'_> {
     /// Makes `candidate` the new best if it fails in the same way often enough.
     pub fn accept(&mut self, candidate: TestConfig) -> Tried {
-        let (attempts, mut missing) =
-            (self.limits.seeds.max(self.required_violations), self.required_violations);
+        let attempts = self.limits.seeds.max(self.required_violations);
+        let mut missing = self.required_violations;
         for attempt in 0..attempts {
             if missing > attempts - attempt {
                 break;

@@ -51,7 +51,8 @@ impl<'a> Search<'a> {
         let with = |change: fn(Fault) -> Fault| {
             with_each_fault(&best, |timed| Some(TimedFault { fault: change(timed.fault), ..timed }))
         };
-        let (killed, clean) = (with(as_kill), with(as_clean_loss));
+        let killed = with(as_kill);
+        let clean = with(as_clean_loss);
         let sentence = if killed.faults == best.faults {
             return Ok(None);
         } else if self.accept(killed)? {

@@ -161,7 +161,9 @@ impl<'a> Shrinker<'a> {
         repeats: u64,
         prefers_simulator: bool,
     ) -> anyhow::Result<Option<Reproduced>> {
-        let (mut best, mut before, mut told) = (config.clone(), None, None);
+        let mut best = config.clone();
+        let mut before = None;
+        let mut told = None;
         if let Some(path) = directory {
             let directory = RunDirectory::open(path)?;
             let violations = violations_of_run(&directory.read_config()?, &directory)?;
@@ -304,7 +306,8 @@ impl<'a> Shrinker<'a> {
 
     /// Tries to reproduce a violation from real nodes in the simulator.
     fn reproduce_in_simulator(&mut self, real: &TestConfig) -> Option<(TestConfig, Failed)> {
-        let (rate, hosts) = (real.rate.min(SIMULATED_RATE), TestConfig::defaults().hosts);
+        let rate = real.rate.min(SIMULATED_RATE);
+        let hosts = TestConfig::defaults().hosts;
         let simulated = TestConfig { testbed: TestbedKind::Sim, rate, hosts, ..real.clone() };
         (self.runner.log)("trying the faults in the simulator");
         for attempt in 0..SIMULATED_ATTEMPTS {
@@ -345,8 +348,9 @@ impl<'a> Shrinker<'a> {
         kept: &Path,
         original: Option<&Path>,
     ) -> anyhow::Result<Explained> {
-        let (config, violation, log) =
-            (start.config.clone(), start.failed.violation.clone(), self.runner.log);
+        let config = start.config.clone();
+        let violation = start.failed.violation.clone();
+        let log = self.runner.log;
         let original = original.map(RunDirectory::open).transpose()?;
         let run = match &original {
             Some(original) if start.is_original => original.clone(),
@@ -364,9 +368,10 @@ impl<'a> Shrinker<'a> {
             "Faults, the latest first"
         });
         let all = schedule(&run)?;
-        let pins = Vec::from_iter(
-            all.iter().filter_map(|it| Some(labrys_harness::faults::pin(it.id, &it.resolved.point()?))),
-        );
+        let pins: Vec<_> = all
+            .iter()
+            .filter_map(|it| Some(labrys_harness::faults::pin(it.id, &it.resolved.point()?)))
+            .collect();
         let tell = |fault: &Suspect| log(&fault.to_string());
         let perform = |batch: &[Continuation]| self.continued(&config, &violation.id, &pins, batch);
         cause::screen(&mut cause.faults, &ids, &perform, &tell);
@@ -443,7 +448,8 @@ impl<'a> Shrinker<'a> {
     /// and of runs. Outcomes from the journal are not reused: the search accepted `config` because those runs
     /// failed, so they would bias the violation rate upwards.
     pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> Rate {
-        let (mut failed, mut runs) = (0, 0);
+        let mut failed = 0;
+        let mut runs = 0;
         while runs < repeats && !self.is_stopped() {
             let violations = self.execute(&attempted(config, "reproduction", runs + 1));
             if !self.is_stopped() {
@@ -508,7 +514,8 @@ impl<'a> Shrinker<'a> {
         let result = self.outcome(config, experiment.as_ref());
         let verdict =
             result.as_ref().map_or("cannot run".to_owned(), |it| format!("{:?}", it.0).to_lowercase());
-        let (faults, length_s) = (config.faults.0.len(), config.time_limit.as_secs_f64());
+        let faults = config.faults.0.len();
+        let length_s = config.time_limit.as_secs_f64();
         // Do not log simulated runs: there are so many that they would push the results off the screen.
         if !config.capabilities().replays && !self.is_stopped() {
             (self.runner.log)(&format!("  faults: {faults}, length: {length_s:.1} s: {verdict}"));
@@ -571,7 +578,9 @@ impl Trials for Shrinker<'_> {
 
 /// Returns when the violation shows in `run`, the faults before that, and their IDs.
 fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<u64>)> {
-    let (history, verdict, schedule) = (run.read_history()?, run.read_verdict()?, schedule(run)?);
+    let history = run.read_history()?;
+    let verdict = run.read_verdict()?;
+    let schedule = schedule(run)?;
     let violation = Violation::all(&verdict).into_iter().find(|it| it.id == *id);
     let violation = violation.context("the run does not replay: the violation did not reproduce")?;
     let end_ns = history.events().last().map_or(0, |event| event.time_ns);
@@ -579,7 +588,8 @@ fn suspects(id: &ViolationId, run: &RunDirectory) -> anyhow::Result<(Cause, Vec<
     let suspect = |applied: AppliedFault| {
         let fault =
             schedule.iter().find(|fault| Some(fault.id) == applied.id && applied.began_ns <= shown_ns)?;
-        let (from_ns, to_ns) = (applied.began_ns, applied.undo_ns.unwrap_or(end_ns));
+        let from_ns = applied.began_ns;
+        let to_ns = applied.undo_ns.unwrap_or(end_ns);
         Some((Suspect { what: fault.resolved.to_string(), from_ns, to_ns, ..Suspect::default() }, fault.id))
     };
     let (faults, ids) = applied_faults(&history).into_iter().filter_map(suspect).unzip();

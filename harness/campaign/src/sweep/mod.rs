@@ -102,9 +102,10 @@ impl State {
 
     fn shown_in(&self) -> Vec<(ViolationId, PathBuf)> {
         let of_run = |run: &RunResult| {
-            Vec::from_iter(
-                run.violates.iter().filter_map(|it| Some((it.id.clone(), run.run_directory.clone()?))),
-            )
+            run.violates
+                .iter()
+                .filter_map(|it| Some((it.id.clone(), run.run_directory.clone()?)))
+                .collect::<Vec<_>>()
         };
         self.reported.iter().flat_map(of_run).collect()
     }
@@ -206,7 +207,7 @@ impl Sweeper<'_> {
         );
         fs::write(
             first.path().join("points.txt"),
-            String::from_iter(state.pending.iter().map(|point| format!("{point}\n"))),
+            state.pending.iter().map(|point| format!("{point}\n")).collect::<String>(),
         )?;
         let out = tempfile::tempdir_in(first.internal())?;
         self.try_pending(FIRST_BATCH..=MAX_BATCH, out.path(), state)?;
@@ -229,8 +230,8 @@ impl Sweeper<'_> {
         while !state.pending.is_empty() && self.goes_on(state) {
             let jobs =
                 job_count(self.limits.jobs, state.pending.len().div_ceil(*sizes.start()) as u64) as usize;
-            let next = Vec::from_iter(state.pending.iter().take(size * jobs).cloned());
-            let batches = Vec::from_iter(next.chunks(next.len().div_ceil(jobs)));
+            let next: Vec<_> = state.pending.iter().take(size * jobs).cloned().collect();
+            let batches: Vec<_> = next.chunks(next.len().div_ceil(jobs)).collect();
             for (batch, result) in batches.iter().zip(self.perform_batches(&batches, out, state)) {
                 // An interrupted batch may have ended before it was judged, so count it only if it is
                 // invalid.
@@ -291,7 +292,8 @@ impl Sweeper<'_> {
     /// Counts the points that a batch has tried, and reports what is new in its `result`.
     fn account_for(&self, batch: &[SweepPoint], result: &RunResult, state: &mut State) -> Result<()> {
         let run = result.directory()?;
-        let (history, verdict) = (run.read_history()?, run.read_verdict()?);
+        let history = run.read_history()?;
+        let verdict = run.read_verdict()?;
         let mut fired = Vec::new();
         let faults = applied_faults(&history);
         for (point, fault) in batch.iter().zip(&faults) {
@@ -304,9 +306,12 @@ impl Sweeper<'_> {
             }
         }
         let before = |end_ns: u64| {
-            Vec::from_iter(
-                fired.iter().rev().filter(|(_, began_ns)| *began_ns <= end_ns).map(|(point, _)| *point),
-            )
+            fired
+                .iter()
+                .rev()
+                .filter(|(_, began_ns)| *began_ns <= end_ns)
+                .map(|(point, _)| *point)
+                .collect::<Vec<_>>()
         };
         for Violation { id, .. } in &result.violates {
             let has_ended = state.reported.iter().any(|run| self.is_final(run));
@@ -410,7 +415,8 @@ impl Sweeper<'_> {
 
     /// Returns the check for the verdict of the first run, whose own history has no violation.
     fn check(&self, state: &State) -> CheckVerdict {
-        let (swept, Shard { number, count }) = (state.swept(), self.limits.shard);
+        let swept = state.swept();
+        let Shard { number, count } = self.limits.shard;
         let (validity, reason) = match (state.reported.last(), self.why_undecided(state)) {
             (Some(run), why) => (
                 Validity::Unknown,

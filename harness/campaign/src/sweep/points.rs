@@ -147,13 +147,13 @@ pub(super) fn points(first: &[Message], second: &[Message]) -> Vec<SweepPoint> {
 
 fn sites<'a>(first: &'a [Message], second: &'a [Message]) -> Vec<Site<'a>> {
     let names = stable_names(first, second);
-    let wordy_links =
-        BTreeSet::from_iter(second.iter().filter(|it| !is_framing(it)).map(|it| (&it.sender, &it.receiver)));
+    let wordy_links: BTreeSet<_> =
+        second.iter().filter(|it| !is_framing(it)).map(|it| (&it.sender, &it.receiver)).collect();
     let intent_of = |message: &Message| {
         let is_framing = is_framing(message) && wordy_links.contains(&(&message.sender, &message.receiver));
         if is_framing { Intent::Housekeeping } else { Intent::of(&message.kind) }
     };
-    let mut last_on = BTreeMap::from_iter(first.iter().map(|message| (message.connection, message)));
+    let mut last_on: BTreeMap<_, _> = first.iter().map(|message| (message.connection, message)).collect();
     let mut writes_of: BTreeMap<&str, [String; 2]> = BTreeMap::new();
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut sites = Vec::new();
@@ -211,14 +211,14 @@ fn stable_names(first: &[Message], second: &[Message]) -> BTreeMap<String, Strin
     /// Number of words in the prefix `app to db:`.
     const WORDS_OF_ROLES: usize = 3;
     let [before, now] =
-        [first, second].map(|messages| BTreeSet::from_iter(messages.iter().map(Message::name)));
-    let gone = Vec::from_iter(before.difference(&now));
+        [first, second].map(|messages| messages.iter().map(Message::name).collect::<BTreeSet<_>>());
+    let gone: Vec<_> = before.difference(&now).collect();
     let stable = |name: &String| {
         let shared_words =
             |other: &&String| name.split(' ').zip(other.split(' ')).take_while(|(a, b)| a == b).count();
         match gone.iter().map(shared_words).max() {
             Some(words) if words > WORDS_OF_ROLES && !before.contains(name) => {
-                Vec::from_iter(name.split(' ').take(words)).join(" ") + ANY_WORDS
+                name.split(' ').take(words).collect::<Vec<_>>().join(" ") + ANY_WORDS
             }
             Some(_) | None => name.clone(),
         }

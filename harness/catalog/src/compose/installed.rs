@@ -29,7 +29,8 @@ pub(super) fn replace_images(
 ) -> bool {
     let mut has_source = false;
     for service in services.iter_mut() {
-        let (name, definition) = (service.name.clone(), &definitions[&service.name]);
+        let name = service.name.clone();
+        let definition = &definitions[&service.name];
         if definition["build"].is_null() {
             continue;
         }
@@ -45,7 +46,7 @@ pub(super) fn replace_images(
             ));
         }
     }
-    let systems = Vec::from_iter(services.iter().map(shipped_role));
+    let systems: Vec<_> = services.iter().map(shipped_role).collect();
     // Several services of one image may form a cluster, which their commands set up.
     let is_plain = |service: &Service| !service.fields.contains_key("start");
     let are_dependencies = services.len() > 1
@@ -130,7 +131,7 @@ fn run_from_source(service: &mut Service, build: &Yaml, context: &Context<'_>) -
         &directory,
     ];
     let start = enter.map(String::from).into_iter().chain(command.iter().map(|word| moved(word)));
-    fields.insert("start".to_owned(), Vec::from_iter(start).into());
+    fields.insert("start".to_owned(), start.into_iter().collect::<Vec<_>>().into());
     let mut environment = Table::from_iter(
         dockerfile.environment.iter().map(|(name, value)| (name.clone(), moved(value).into())),
     );

@@ -53,7 +53,8 @@ fn interpolate(mut text: &str, lookup: Lookup<'_>, unset: &mut BTreeSet<String>,
 
 /// Splits `{INSIDE}REST` at the matching brace.
 fn braced(text: &str) -> Option<(&str, &str)> {
-    let (text, mut depth) = (text.strip_prefix('{')?, 1);
+    let text = text.strip_prefix('{')?;
+    let mut depth = 1;
     let end = text.find(|c| {
         depth += i64::from(c == '{') - i64::from(c == '}');
         depth == 0

@@ -53,8 +53,9 @@ fn merge_values(field: &str, values: &[&Value], variables: &mut Table) -> Result
     if let Some(arrays) =
         all(values, Value::as_array).filter(|all| all.iter().all(|one| one.len() == all[0].len()))
     {
-        let item =
-            |index| merge_values(field, &Vec::from_iter(arrays.iter().map(|array| &array[index])), variables);
+        let item = |index| {
+            merge_values(field, &arrays.iter().map(|array| &array[index]).collect::<Vec<_>>(), variables)
+        };
         return (0..arrays[0].len()).map(item).collect::<Result<_, _>>().map(Value::Array);
     }
     if field == "image" {
@@ -78,7 +79,8 @@ fn with_member(texts: &[&str]) -> Option<String> {
             .map(<[u8]>::to_vec)
             .collect()
     };
-    let (first, second) = (runs(texts[0]), runs(texts[1]));
+    let first = runs(texts[0]);
+    let second = runs(texts[1]);
     let parts = first.iter().zip(&second).map(|(one, other)| {
         if one == other {
             String::from_utf8_lossy(one).into_owned()

@@ -71,7 +71,8 @@ struct Role {
 /// The file cannot be read, is not YAML, or has no service that can run as a node.
 pub fn translate(file: &Path, directory: &Path, environment: Lookup<'_>) -> Result<Translation, String> {
     let absolute = |path: &Path| std::path::absolute(path).map_err(|error| error.to_string());
-    let (file, directory) = (absolute(file)?, absolute(directory)?);
+    let file = absolute(file)?;
+    let directory = absolute(directory)?;
     let project = file.parent().unwrap_or(&file);
     let defaults = parse_env_file(&std::fs::read_to_string(project.join(".env")).unwrap_or_default());
     let lookup = |name: &str| environment(name).or_else(|| defaults.get(name).cloned());

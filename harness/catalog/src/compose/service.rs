@@ -202,7 +202,9 @@ impl Translator<'_> {
     fn host_names(&mut self) {
         let name = &self.service.name;
         let mut names = vec![text(&self.yaml["hostname"])];
-        names.extend((self.service.replicas > 1).then(|| format!("{name}-{{member}}")));
+        if self.service.replicas > 1 {
+            names.push(format!("{name}-{{member}}"));
+        }
         names.extend([name.clone(), text(&self.yaml["container_name"])]);
         let networks = self.yaml["networks"].as_mapping().into_iter().flat_map(|networks| networks.values());
         let mut has_address = false;
@@ -223,7 +225,8 @@ impl Translator<'_> {
     }
 
     fn storage(&mut self) {
-        let (mut volumes, mut mounts) = (Vec::new(), BTreeMap::new());
+        let mut volumes = Vec::new();
+        let mut mounts = BTreeMap::new();
         for entry in items(&self.yaml["volumes"]).filter(|entry| entry["type"] != "tmpfs") {
             let (source, target, is_read_only) = volume(entry);
             let home = || Some(Path::new(&(self.context.lookup)("HOME")?).join(source.strip_prefix("~/")?));
@@ -233,7 +236,9 @@ impl Translator<'_> {
                 !path.exists() || path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
             if !is_bind || is_empty && !is_read_only {
                 volumes.push(target.clone());
-                self.service.volume_sources.extend((!source.is_empty()).then_some((source, target)));
+                if !source.is_empty() {
+                    self.service.volume_sources.push((source, target));
+                }
             } else if path.is_dir() || path.is_file() {
                 // No note for a service with `build`: the directory probably holds its sources, not data.
                 if !is_read_only && path.is_dir() && self.yaml["build"].is_null() {
@@ -357,7 +362,8 @@ pub(super) fn relative(path: &Path, directory: &Path) -> PathBuf {
             .find_map(|existing| Some(existing.canonicalize().ok()?.join(path.strip_prefix(existing).ok()?)));
         resolved.unwrap_or_else(|| path.to_owned())
     };
-    let (path, directory) = (real(path), real(directory));
+    let path = real(path);
+    let directory = real(directory);
     let common = path.components().zip(directory.components()).take_while(|(a, b)| a == b).count();
     directory
         .components()

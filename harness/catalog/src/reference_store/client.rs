@@ -278,7 +278,8 @@ fn dequeue(op: &Op, replies: &[Success]) -> Next {
     let Some(end) = list.iter().position(|byte| *byte == b' ') else {
         return Next::Done(Outcome::Ok(Value::Nil));
     };
-    let (first, rest) = (decode(&list.slice(..end)), list.slice(end + 1..));
+    let first = decode(&list.slice(..end));
+    let rest = list.slice(end + 1..);
     match replies.get(1) {
         None => Next::Send(Request::Write(Operation::compare_and_set(key_of(op), Some(list), rest))),
         Some(Success::Written(Written { done: Done::Step(StepResult::NotSwapped { .. }), .. })) => {

@@ -33,7 +33,8 @@ pub(super) fn next(op: &Op, row: i64, transactions: TransactionMode, replies: &[
                 TransactionMode::Interactive(isolation) => isolation,
             };
             let written = (Bytes::from(format!("{key}/{row}")), Some(Bytes::from(row.to_string())));
-            let (reads, writes) = (vec![ReadItem::Range(range)], vec![written]);
+            let reads = vec![ReadItem::Range(range)];
+            let writes = vec![written];
             let commit = Commit { snapshot: *revision, isolation, reads, writes };
             Next::Send(Request::Write(Operation::Commit(commit)))
         }

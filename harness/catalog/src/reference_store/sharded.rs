@@ -130,9 +130,12 @@ impl ShardedClient {
                 let keys: Vec<Bytes> = initial.iter().map(|(name, _)| account(name)).collect();
                 let (first, last) = keys.iter().min().zip(keys.iter().max()).ok_or_else(unsupported)?;
                 let snapshot = self.0.begin(deadline).await?;
-                let rows = BTreeMap::from_iter(
-                    self.0.scan(KeyRange::inclusive(first, last), snapshot, deadline).await?,
-                );
+                let rows: BTreeMap<_, _> = self
+                    .0
+                    .scan(KeyRange::inclusive(first, last), snapshot, deadline)
+                    .await?
+                    .into_iter()
+                    .collect();
                 Ok(balances(
                     initial,
                     keys.iter().map(|key| rows.get(key).map_or(Value::Nil, decode)).collect(),
@@ -148,7 +151,8 @@ impl ShardedClient {
     /// Runs a transaction, and returns the values of its reads.
     async fn transact(&mut self, accesses: Vec<Access>, deadline: Instant) -> Result<Vec<Value>, Error> {
         let snapshot = self.0.begin(deadline).await?;
-        let (mut seen, mut writes) = (Vec::new(), BTreeMap::<Bytes, Option<Bytes>>::new());
+        let mut seen = Vec::new();
+        let mut writes = BTreeMap::<Bytes, Option<Bytes>>::new();
         for Access { key, change } in accesses {
             let before = match writes.get(&key) {
                 Some(own) => own.clone(),
@@ -172,7 +176,8 @@ impl ShardedClient {
 /// On both sides, rows of a higher `key` sort closer to the split. In the bank workload, each key is one bank and newer banks have higher
 /// keys, so the range that spans one bank's accounts includes no older bank.
 fn place(key: &Value, name: &Value) -> Bytes {
-    let (number, name) = (key.as_int().unwrap_or(0).cast_unsigned(), name.to_string());
+    let number = key.as_int().unwrap_or(0).cast_unsigned();
+    let name = name.to_string();
     let is_low = name.bytes().rfind(u8::is_ascii_alphanumeric).is_some_and(|last| last % 2 == 0);
     Bytes::from(if is_low { format!("l/{number:016x}/{name}") } else { format!("m/{:016x}/{name}", !number) })
 }

@@ -378,7 +378,8 @@ impl TestConfig {
     /// (`shard`), which stands for all of its groups.
     pub fn check_target_names(&self, groups: &[labrys_faults::types::Group]) -> Result<(), ConfigError> {
         let of_groups = groups.iter().flat_map(|group| [group.role.clone(), group.name.clone()]);
-        let known = Vec::from_iter(self.node_names().into_iter().chain(of_groups).collect::<BTreeSet<_>>());
+        let known: Vec<_> =
+            self.node_names().into_iter().chain(of_groups).collect::<BTreeSet<_>>().into_iter().collect();
         let is_unknown = |name: &&str| !known.iter().any(|node| node == name);
         let hint =
             || format!("Use one of {}, or a target such as `leader` (docs/faults.md)", known.join(", "));

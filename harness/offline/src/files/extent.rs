@@ -19,7 +19,8 @@ pub struct Extent {
 impl Extent {
     /// Returns `None` for an empty history.
     pub fn of(path: &Path, history: &History) -> Option<Extent> {
-        let (first, last) = (history.events().first()?, history.events().last()?);
+        let first = history.events().first()?;
+        let last = history.events().last()?;
         let clients =
             history.events().iter().map(|event| &event.process).filter(|process| process.is_client());
         Some(Extent {

@@ -130,7 +130,8 @@ impl JepsenRun {
     pub fn complete(&self, spec: &mut CheckSpec, history: &History) -> FromRun {
         let clients = || history.events().iter().filter(|event| event.process.is_client());
         let log = text(self.log.as_ref(), LOG_START_BYTES);
-        let (mut assumptions, mut unclear_levels) = (Vec::new(), None);
+        let mut assumptions = Vec::new();
+        let mut unclear_levels = None;
         if clients().next().is_none() {
             return FromRun::default();
         }

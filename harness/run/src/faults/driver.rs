@@ -397,7 +397,8 @@ impl NemesisDriver for FaultDriver {
     }
 
     async fn invoke(&self, op: &Op) -> (Value, Option<Value>) {
-        let (driver, step) = (self.clone(), op.clone());
+        let driver = self.clone();
+        let step = op.clone();
         match tokio::task::spawn_blocking(move || driver.perform(&step)).await {
             Ok(performed) => performed,
             // The interpreter handles panics.

@@ -124,9 +124,8 @@ impl IoPoints {
 
     /// Chooses among the messages of `nodes`, and keeps only the nodes that have sent the chosen one.
     fn choose_message(&self, nodes: &mut Nodes, action: MessageAction, id: u64) -> Option<MessagePoint> {
-        let sent = BTreeMap::from_iter(
-            nodes.iter().map(|node| (node.clone(), (self.reached)(Family::Message, node))),
-        );
+        let sent: BTreeMap<_, _> =
+            nodes.iter().map(|node| (node.clone(), (self.reached)(Family::Message, node))).collect();
         let mut points = BTreeMap::new();
         for message in sent.values().flatten() {
             for is_after in [false, true] {
@@ -282,7 +281,8 @@ mod tests {
             let points =
                 IoPoints { setup_lengths: BTreeMap::new(), ..IoPoints::new(&config, Box::new(reached)) };
             [(); 3].map(|()| {
-                let (target, action) = (vec!["n1".to_owned()], PointAction::Kill);
+                let target = vec!["n1".to_owned()];
+                let action = PointAction::Kill;
                 let mut fault = Fault::IoPoint { target, action, point: None, restart_after_ms: None };
                 points.choose(&mut fault, 0, 1_000);
                 fault.to_string()

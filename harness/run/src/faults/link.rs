@@ -45,7 +45,8 @@ impl NemesisProcess {
 
     /// Spawns `command` with sockets as its standard input and output. Unlike pipes, they support timeouts.
     pub fn spawn(mut command: Command, response_timeout: Duration) -> std::io::Result<NemesisProcess> {
-        let ((input, child_input), (output, child_output)) = (UnixStream::pair()?, UnixStream::pair()?);
+        let (input, child_input) = UnixStream::pair()?;
+        let (output, child_output) = UnixStream::pair()?;
         input.set_write_timeout(Some(response_timeout))?;
         output.set_read_timeout(Some(response_timeout))?;
         let child = command.stdin(OwnedFd::from(child_input)).stdout(OwnedFd::from(child_output)).spawn()?;

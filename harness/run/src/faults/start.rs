@@ -78,7 +78,8 @@ pub(crate) fn start_nemesis(
             view.used_links = cluster.used_links();
         }
     });
-    let (file, seed) = (directory.schedule(), config.seed.fork("nemesis"));
+    let file = directory.schedule();
+    let seed = config.seed.fork("nemesis");
     let clock = Arc::new(clock);
     let cluster = Arc::clone(&deployment.cluster);
     let points =

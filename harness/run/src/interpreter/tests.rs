@@ -117,7 +117,8 @@ impl Fixture {
     }
 
     fn interpreter(&self, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> Interpreter {
-        let (clients, nemesis) = (Arc::clone(&self.clients), Arc::clone(&self.nemesis));
+        let clients = Arc::clone(&self.clients);
+        let nemesis = Arc::clone(&self.nemesis);
         Interpreter::new(&self.config, Components { clients, nemesis, sink, clock })
     }
 
@@ -164,7 +165,8 @@ fn register(seed: u64, concurrency: usize) -> labrys_workloads::Workload {
 
 /// Clients of an in-memory map. Of every twenty operations, one is refused and one loses its response.
 fn unreliable() -> Scripted {
-    let (map, number) = (InMemory::new(Breakage::None), AtomicU64::new(0));
+    let map = InMemory::new(Breakage::None);
+    let number = AtomicU64::new(0);
     Scripted::new(move |op, _| {
         let outcome = match number.fetch_add(1, Ordering::SeqCst) % 20 {
             7 => Outcome::Fail { error: Value::keyword("refused") },
@@ -577,7 +579,8 @@ async fn clients_of_a_dead_node_back_off_until_it_answers_one_of_them() {
         if is_up { Outcome::Ok(op.value) } else { Outcome::Fail { error: Value::from("refused") } }
     });
     let result = Fixture::new(10, script).run(reads(1_000_000).time_limit(Duration::from_secs(11))).await;
-    let (refused, answered) = (result.count(EventKind::Fail), result.count(EventKind::Ok));
+    let refused = result.count(EventKind::Fail);
+    let answered = result.count(EventKind::Ok);
     assert!(refused < 300 && answered > 2_000, "{refused} refused, {answered} answered");
 }
 
@@ -598,6 +601,7 @@ async fn the_load_falls_to_what_a_slow_node_sustains() {
     fixture.config.nodes.truncate(1);
     fixture.config.operation_timeout = Duration::from_secs(1);
     let result = fixture.run(reads(1_000_000).time_limit(Duration::from_secs(30))).await;
-    let (answered, unknown) = (result.count(EventKind::Ok), result.count(EventKind::Info));
+    let answered = result.count(EventKind::Ok);
+    let unknown = result.count(EventKind::Info);
     assert!(answered > 200 && unknown < answered / 3, "{answered} answered, {unknown} unknown");
 }

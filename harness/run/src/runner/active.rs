@@ -135,7 +135,8 @@ impl ActiveRun {
             operation_timeout: config.operation_timeout,
             seed: config.seed.fork("interpreter"),
         };
-        let (cluster, disks) = (Arc::clone(&deployment.cluster), Arc::clone(&deployment.cluster));
+        let cluster = Arc::clone(&deployment.cluster);
+        let disks = Arc::clone(&deployment.cluster);
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
         // A sweep injects its faults itself, one for each execution of the tests.
         let timed = if config.sweep == Sweep::OFF { schedule } else { &Schedule::default() };
@@ -249,7 +250,8 @@ impl ActiveRun {
     /// If the process was interrupted, records that and returns the message.
     pub fn record_interrupt(&self, ran_for: Duration, time_limit: Duration) -> Result<Option<String>> {
         let Some(interrupted) = interrupt::received() else { return Ok(None) };
-        let (seconds, limit) = (ran_for.as_secs_f64(), humantime::format_duration(time_limit));
+        let seconds = ran_for.as_secs_f64();
+        let limit = humantime::format_duration(time_limit);
         // The simulator passes on every signal as SIGTERM.
         let interrupted =
             if control::is_inside() { "interrupted".to_owned() } else { interrupted.to_string() };
@@ -442,7 +444,8 @@ pub(super) fn record_what_was_not_simulated(recorder: &Recorder) -> Result<()> {
 
 fn set_latency(config: &TestConfig, link: Duration, sync: Duration) -> Result<()> {
     if config.capabilities().has_virtual_time {
-        let (link_us, sync_us) = (link.as_micros().try_into()?, sync.as_micros().try_into()?);
+        let link_us = link.as_micros().try_into()?;
+        let sync_us = sync.as_micros().try_into()?;
         control::request(&Request::SetLatency { link_us, sync_us }).context("setting the latencies")?;
     }
     Ok(())
@@ -459,7 +462,7 @@ fn ends_of_restarts(schedule: &Schedule, nodes: Vec<String>) -> impl Fn(&Event) 
     let restarts = schedule.faults.iter().filter(
         |it| matches!(&it.fault, Fault::Kill { target } | Fault::PowerCut { target, .. } if is_all(target)),
     );
-    let ends = BTreeSet::from_iter(restarts.map(|it| (it.id, Action::Undo)));
+    let ends: BTreeSet<_> = restarts.map(|it| (it.id, Action::Undo)).collect();
     move |event| step_of(&event.value).is_some_and(|step| ends.contains(&step))
 }
 

@@ -41,7 +41,8 @@ pub(super) async fn await_violation(
     recorder: &Recorder,
     has_virtual_time: bool,
 ) -> Result<()> {
-    let (started, cancellation) = (Instant::now(), CancelOnDrop(Arc::default()));
+    let started = Instant::now();
+    let cancellation = CancelOnDrop(Arc::default());
     let mut scans = LogScans::default();
     let mut pause = MIN_PAUSE;
     loop {
@@ -51,7 +52,8 @@ pub(super) async fn await_violation(
             recorder.record(observation.draft())?;
         }
         recorder.flush();
-        let (online_checker, is_cancelled) = (Arc::clone(online_checker), Arc::clone(&cancellation.0));
+        let online_checker = Arc::clone(online_checker);
+        let is_cancelled = Arc::clone(&cancellation.0);
         if tokio::task::spawn_blocking(move || online_checker(&is_cancelled)).await? {
             return Ok(());
         }

@@ -196,7 +196,8 @@ async fn run_on(
     if config.capabilities().has_virtual_time {
         return Ok(Ran::Unchecked(recorded));
     }
-    let (config, directory) = (config.clone(), directory.clone());
+    let config = config.clone();
+    let directory = directory.clone();
     let checked = tokio::task::spawn_blocking(move || conclude(&config, &own_checkers, &directory, recorded));
     Ok(Ran::Checked(checked.await??))
 }
@@ -212,8 +213,8 @@ async fn record_or_salvage(
         Err(error) if test.config.has_machines() && ErrorKind::of(&error) != ErrorKind::Usage => {
             tokio::task::block_in_place(|| deployment.testbed.machines.iter().for_each(|it| it.settle()));
             let closed = active.abandon(&deployment.cluster, &error).await;
-            let warnings =
-                Vec::from_iter(closed.err().map(|error| format!("closing the history: {error:#}")));
+            let warnings: Vec<_> =
+                closed.err().map(|error| format!("closing the history: {error:#}")).into_iter().collect();
             Ok(Recorded { stopped_early: None, warnings, error: Some(error.into()) })
         }
         recorded => recorded,

@@ -312,8 +312,8 @@ impl<'a> Swarm<'a> {
     fn clients(&self, nodes: usize) -> (usize, usize) {
         let serving = self.description.client_node_count(nodes);
         let for_each_node = |threads: usize| serving.saturating_mul(threads).max(tables::MIN_THREADS_PER_KEY);
-        let (least, drawn) =
-            (for_each_node(2), for_each_node(self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE)));
+        let least = for_each_node(2);
+        let drawn = for_each_node(self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE));
         let keys = self.pick("key-count", tables::KEYS);
         if let Some(concurrency) = self.given.concurrency {
             let threads = concurrency.threads(nodes);
@@ -495,8 +495,8 @@ impl<'a> Swarm<'a> {
     }
 
     fn add_message_kinds(&self, kinds: &mut Vec<String>) {
-        let (is_favoured, is_service) =
-            (self.pick("messages", tables::FAVOURS_MESSAGES), self.description.is_service());
+        let is_favoured = self.pick("messages", tables::FAVOURS_MESSAGES);
+        let is_service = self.description.is_service();
         if !self.testbed().capabilities().sees_messages
             || self.description.roles.len() < 2
             || !(is_favoured || is_service)
@@ -528,7 +528,9 @@ impl<'a> Swarm<'a> {
             let mut kinds = kinds.to_vec();
             kinds.retain(|(_, name)| self.has_family(family) && is_possible(name));
             let is_chosen = self.is_required(family) || is_drawn;
-            offered.extend((!kinds.is_empty()).then(|| (is_chosen, self.some_of(family, kinds))));
+            if !kinds.is_empty() {
+                offered.push((is_chosen, self.some_of(family, kinds)));
+            }
         }
         let has_chosen = offered.iter().any(|(is_chosen, _)| *is_chosen);
         let chosen = offered.into_iter().filter(|(is_chosen, _)| *is_chosen || !has_chosen);
@@ -609,7 +611,9 @@ impl<'a> Swarm<'a> {
             names.extend(tolerated_families().map(|name| -> &str { name }));
         }
         // Under libfaketime, the clock jumps slightly whenever its rate changes, so using it counts as choosing `clock-jump`.
-        names.extend((self.given.clock_by == Some(ClockControl::Libfaketime)).then_some("clock-jump"));
+        if self.given.clock_by == Some(ClockControl::Libfaketime) {
+            names.insert("clock-jump");
+        }
         names.extend(self.given.inbound_cut.map(liveness_check));
         names.insert(self.testbed().name());
         names
@@ -618,7 +622,8 @@ impl<'a> Swarm<'a> {
     /// Picks a value for each system option that has a `draw` list. Also returns the features that must not be combined with the picked
     /// values or with those that the user set.
     fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
-        let (given, run) = (self.given.option.clone().unwrap_or_default(), self.features());
+        let given = self.given.option.clone().unwrap_or_default();
+        let run = self.features();
         let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
         let is_allowed = |choice: &&Choice| {
             // An explicit fault list is not inspected here, so if there is one, any value with an `unless` is ruled out.
@@ -627,7 +632,9 @@ impl<'a> Swarm<'a> {
                 && !choice.unless.iter().any(|name| run.contains(name.as_str()))
                 && choice.with.iter().all(is_possible)
         };
-        let (mut needed, mut drawn, mut excluded) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut needed = Vec::new();
+        let mut drawn = Vec::new();
+        let mut excluded = BTreeSet::new();
         for (name, option) in &self.description.options {
             let choices: Vec<&Choice> = option.draw.iter().filter(is_allowed).collect();
             // An attached cluster is already configured.

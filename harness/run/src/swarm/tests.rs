@@ -153,7 +153,8 @@ fn every_kind_in_the_table_belongs_to_its_family() {
 fn given_options_are_kept_and_do_not_affect_others() {
     let text = "nodes = 4\nkey-count = 8\noption = ['quorum=maybe']\nnemesis = ['kill=3s']\nrate = 7.0";
     for seed in 0..100 {
-        let (free, fixed) = (resolved("", seed), resolved(text, seed));
+        let free = resolved("", seed);
+        let fixed = resolved(text, seed);
         assert_eq!((fixed.nodes, fixed.key_count, fixed.rate), (4, 8, 7.0));
         assert_eq!(fixed.nemesis, ["kill=3s"]);
         assert_eq!((free.outage_budget, fixed.outage_budget), (tables::OUTAGE_BUDGET, 100));
@@ -309,12 +310,13 @@ fn a_missing_family_changes_only_its_own_faults() {
             .expect("a configuration");
         assert!(!missing.contains(&Family::Network) || config.inbound_cut == InboundCut::None);
         let plan = planned(&config).expect("a plan");
-        Vec::from_iter(plan.kinds.into_iter().zip(plan.schedule.faults))
+        plan.kinds.into_iter().zip(plan.schedule.faults).collect::<Vec<_>>()
     };
     for missing in [&[Family::Disk, Family::PowerCut][..], &[Family::Network]] {
         let is_available = |kind: &FaultKind| missing.iter().all(|family| !kind.needs(*family));
         for seed in 0..100 {
-            let (mut expected, found) = (faults(seed, &[]), faults(seed, missing));
+            let mut expected = faults(seed, &[]);
+            let found = faults(seed, missing);
             expected.retain(|(kind, _)| is_available(kind));
             assert!(!found.is_empty() && found.iter().all(|(kind, _)| is_available(kind)), "{seed}");
             assert!(
@@ -337,7 +339,8 @@ fn six_simulated_runs_in_ten_are_slow_unless_the_user_counts_on_speed() {
         ("sync-latency = '0s'", 0),
     ] {
         let runs = runs_of(system, &format!("testbed = 'sim'\n{options}"));
-        let slow = Vec::from_iter(runs.iter().filter(|run| !(run.link_latency + run.sync_latency).is_zero()));
+        let slow: Vec<_> =
+            runs.iter().filter(|run| !(run.link_latency + run.sync_latency).is_zero()).collect();
         assert_eq!(slow.len(), expected, "{options}");
         assert!(slow.iter().all(|run| run.rate == tables::SLOW_RATE));
     }
@@ -459,7 +462,11 @@ fn nine_runs_in_ten_have_episodes_with_the_damage_that_a_system_tolerates_and_a_
     for (faults, ending) in [("[]", &[Family::Kill][..]), ("['disk']", &[Family::Disk, Family::Kill])] {
         let closes = |run: &&TestConfig| {
             let kinds = planned(run).expect("a plan").kinds;
-            Vec::from_iter(kinds.iter().filter(|kind| kind.is_final()).filter_map(FaultKind::family))
+            kinds
+                .iter()
+                .filter(|kind| kind.is_final())
+                .filter_map(FaultKind::family)
+                .collect::<Vec<_>>()
                 .ends_with(&ending.repeat(2))
         };
         assert_eq!(

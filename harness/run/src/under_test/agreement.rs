@@ -10,7 +10,8 @@ use super::{NodeStatus, Readiness};
 pub(super) fn is_ready(replies: &[Result<NodeStatus, String>], names: &[String]) -> Readiness {
     let statuses = all(replies)?;
     let leader = newest_leader(&statuses)?;
-    let (leading, term) = (node_name(&statuses, names, leader.member), leader.term);
+    let leading = node_name(&statuses, names, leader.member);
+    let term = leader.term;
     let following = statuses.iter().filter(|status| follows(status, leader)).count();
     if following <= statuses.len() / 2 {
         return Err(format!(

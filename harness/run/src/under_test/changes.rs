@@ -20,7 +20,7 @@ impl Changes {
     /// Returns a `Changes` for each machine, and the task that polls the simulator for them. Outside the
     /// simulator, the task ends at once.
     pub fn of(machines: Vec<IpAddr>, interval: Duration) -> (Vec<Changes>, impl Future<Output = ()>) {
-        let senders = Vec::from_iter(machines.iter().map(|_| watch::Sender::new([0; 2])));
+        let senders: Vec<_> = machines.iter().map(|_| watch::Sender::new([0; 2])).collect();
         let changes = senders.iter().map(|sender| Changes { counts: sender.subscribe(), interval }).collect();
         let task = async move {
             let mut ticks = tokio::time::interval(interval);

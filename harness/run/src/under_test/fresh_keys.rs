@@ -97,7 +97,8 @@ mod tests {
 
     #[tokio::test]
     async fn runs_use_disjoint_keys() {
-        let (map, key) = (InMemory::new(Breakage::None), Value::Int(3));
+        let map = InMemory::new(Breakage::None);
+        let key = Value::Int(3);
         for seed in [Seed(1), Seed(2)] {
             let clients = FreshKeys::over(Arc::new(map.clone()), seed);
             let mut client = clients.open(0, 0).await.expect("a client");
@@ -114,7 +115,8 @@ mod tests {
 
     #[tokio::test]
     async fn transaction_keys_are_shifted_transparently() {
-        let (map, key) = (InMemory::new(Breakage::None), Value::Int(3));
+        let map = InMemory::new(Breakage::None);
+        let key = Value::Int(3);
         let clients = FreshKeys::over(Arc::new(map.clone()), Seed(1));
         let mut client = clients.open(0, 0).await.expect("a client");
         let write = TransactionStep { action: Action::Write, key: key.clone(), value: Value::Int(7) };

@@ -97,7 +97,8 @@ impl ImageNode {
     }
 
     fn container(&self, launcher: Launcher, image: &Image, process: &NodeProcess) -> Result<Container> {
-        let (options, variables) = (&self.description.container, &self.variables);
+        let options = &self.description.container;
+        let variables = &self.variables;
         let fill = |text: &Option<String>| text.as_ref().map(|text| variables.fill(text));
         let volumes = image.volumes.iter().cloned().chain(variables.fill_line(&options.volumes));
         let mut volumes: Vec<String> = volumes.map(|path| format!("/{}", path.trim_matches('/'))).collect();

@@ -237,7 +237,8 @@ impl System {
     /// Refuses a workload whose operations the clients do not support. A workload file is always accepted, because its operations are not
     /// known in advance.
     pub fn check_workload(&self, workload: &str) -> Result<(), String> {
-        let (name, supported) = (&self.name, self.description.supported_workloads());
+        let name = &self.name;
+        let supported = self.description.supported_workloads();
         match &self.description.client {
             _ if workload == NO_WORKLOAD => Ok(()),
             ClientKind::None => Err(format!(

@@ -35,8 +35,8 @@ impl System {
             .text
             .split(|c: char| c.is_whitespace() || "'\"=:".contains(c))
             .filter(|word| !word.starts_with('/'));
-        let mut files =
-            BTreeSet::from_iter(words.map(|word| self.directory.join(word.trim_start_matches("{system}/"))));
+        let mut files: BTreeSet<_> =
+            words.map(|word| self.directory.join(word.trim_start_matches("{system}/"))).collect();
         files.extend(
             [&config.workload, &config.model].into_iter().chain(config.command.first()).map(PathBuf::from),
         );
@@ -94,7 +94,8 @@ impl System {
             .needs
             .iter()
             .filter(|name| role.mentions(name) || is_unnamed(name) && find(self, name, None).is_err());
-        let mut programs = BTreeSet::from_iter(others.cloned().chain([self.installed_name(role.program())]));
+        let mut programs: BTreeSet<_> =
+            others.cloned().chain([self.installed_name(role.program())]).collect();
         programs.retain(|name| !is_our_own(name) && !is_among_files(name));
 
         let lists = self.description.lists.iter().filter(|(name, list)| {
@@ -109,7 +110,9 @@ impl System {
             .chain(role.files.values())
             .chain(role.environment.values());
         let mut ports = &ports_in(texts, role.port) | &peer_ports;
-        ports.extend((role.port != 0).then_some(role.port));
+        if role.port != 0 {
+            ports.insert(role.port);
+        }
         Needs {
             programs,
             program_directories: role.program_directories.clone(),

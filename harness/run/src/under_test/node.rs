@@ -69,7 +69,8 @@ fn launcher(launcher: Launcher, directory: &Path) -> PathBuf {
 
 /// Returns whether the run's upgrades apply to a node: it runs the program or the image at the top of the description.
 pub(super) fn has_two_versions(system: &System, member: &Member, settings: &ClusterSettings) -> bool {
-    let (own, common) = (&member.description, &system.description);
+    let own = &member.description;
+    let common = &system.description;
     settings.other_version.is_some() && own.image == common.image && own.program() == common.program()
 }
 
@@ -118,7 +119,8 @@ pub(super) fn variables_of(
 ) -> Vec<Variables> {
     let description = &system.description;
     let own = |(node, (host, directory)): (usize, &(Arc<dyn Host>, PathBuf))| {
-        let (mut variables, member) = (Variables::default(), &members[node]);
+        let mut variables = Variables::default();
+        let member = &members[node];
         let group: Vec<usize> =
             (0..members.len()).filter(|other| members[*other].group == member.group).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();

@@ -107,12 +107,16 @@ impl LogPatterns {
                 .iter()
                 .any(|pattern| pattern < RUNTIME_ERRORS.len() || !circumstances.has_disk_faults)
         };
-        let (own, allowed) = (RegexSet::new(&self.violations)?, RegexSet::new(&self.allowed)?);
-        let (mut violations, mut offset, mut counts) = (Vec::new(), 0, BTreeMap::new());
+        let own = RegexSet::new(&self.violations)?;
+        let allowed = RegexSet::new(&self.allowed)?;
+        let mut violations = Vec::new();
+        let mut offset = 0;
+        let mut counts = BTreeMap::new();
         let mut is_within_limit = |line: &str| {
             *counts.entry(slug(line)).and_modify(|count| *count += 1).or_insert(1) <= MAX_SIMILAR_VIOLATIONS
         };
-        let (disk_errors, lines) = (Regex::new(DISK_ERRORS)?, log.split(|byte| *byte == b'\n'));
+        let disk_errors = Regex::new(DISK_ERRORS)?;
+        let lines = log.split(|byte| *byte == b'\n');
         for ((number, bytes), next) in (1..).zip(lines.clone()).zip(lines.skip(1).chain([&[][..]])) {
             let line = String::from_utf8_lossy(bytes.strip_suffix(b"\r").unwrap_or(bytes));
             let is_of_crash = || circumstances.crashes.iter().any(|range| range.contains(&offset));
@@ -205,7 +209,8 @@ pub(super) fn assertions(node: &str, output: &str) -> Vec<Observation> {
 impl Assertion {
     fn observations(self, node: &str) -> Vec<Observation> {
         let Assertion { assert_type, message, hit, must_hit, condition } = self;
-        let (node, name) = (node.to_owned(), message.chars().take(MAX_LINE_CHARS).collect::<String>());
+        let node = node.to_owned();
+        let name = message.chars().take(MAX_LINE_CHARS).collect::<String>();
         let is_unreachable = assert_type == "reachability" && !must_hit;
         let outcome = match assert_type.as_str() {
             _ if !hit => AssertionOutcome::NeverReached,

@@ -253,7 +253,8 @@ impl Processes {
     pub fn restart_after_faults(&self) -> Result<()> {
         for node in 0..self.nodes.len() {
             let Some(daemon) = self.nodes[node].host.daemon()? else { continue };
-            let (exits, limited) = (self.exits(node)?, self.memory_limited_processes(node)?);
+            let exits = self.exits(node)?;
+            let limited = self.memory_limited_processes(node)?;
             let Some(exit) = exits.iter().find(|exit| exit.process == daemon && exit.expected) else {
                 continue;
             };
@@ -308,7 +309,8 @@ impl Processes {
         if self.set_up_at.get().is_some() && self.nodes[node].restart.covers(exit) {
             return Ok(());
         }
-        let (name, status) = (host.name(), exit.status());
+        let name = host.name();
+        let status = exit.status();
         let environment = self.environment_cause(exit).map(|why| format!(": {why}")).unwrap_or_default();
         let command = [&[spec.program.display().to_string()][..], &spec.args].concat().join(" ");
         let lines = last_lines(&self.log(node)?);

@@ -63,7 +63,8 @@ impl Request {
         }
         let mut stream = socket.connect(address).await?;
         stream.write_all(self.send.as_bytes()).await?;
-        let (expected, mut stream) = (Regex::new(&self.expect)?, stream.take(MAX_REPLY_BYTES));
+        let expected = Regex::new(&self.expect)?;
+        let mut stream = stream.take(MAX_REPLY_BYTES);
         let mut reply = Vec::with_capacity(4096);
         stream.read_buf(&mut reply).await?;
         while !expected.is_match(&reply) {

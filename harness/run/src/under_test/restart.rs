@@ -94,14 +94,15 @@ impl Processes {
 
     /// Starts the node again if its policy says so. Returns whether it has stopped exiting.
     pub(super) fn follow_policy(&self, node: usize) -> Result<Readiness> {
-        let (process, is_set_up) = (&self.nodes[node], self.set_up_at.get().is_some());
+        let process = &self.nodes[node];
+        let is_set_up = self.set_up_at.get().is_some();
         if process.restart == RestartPolicy::No {
             return Ok(Ok(()));
         }
         let is_own = |exit: &DaemonExit| process.restart.covers(exit) && (!exit.expected || !is_set_up);
         let Some(exit) = self.exits(node)?.into_iter().rfind(is_own) else { return Ok(Ok(())) };
-        let (age, is_down) =
-            (time_of(&exit).elapsed().unwrap_or(STABLE_TIME), process.host.daemon()? == Some(exit.process));
+        let age = time_of(&exit).elapsed().unwrap_or(STABLE_TIME);
+        let is_down = process.host.daemon()? == Some(exit.process);
         // The nemesis may start it at the same moment.
         if is_down
             && age >= RESTART_DELAY

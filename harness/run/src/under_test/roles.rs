@@ -93,7 +93,8 @@ impl Description {
                 [(name.clone(), "{address}:{port}"), (format!("{name}-address"), "{address}")]
             {
                 if !taken.contains(&variable) && !role.variables.contains_key(&variable) {
-                    let (each, role) = (each.to_owned(), Some(name.clone()));
+                    let each = each.to_owned();
+                    let role = Some(name.clone());
                     self.lists.insert(
                         variable,
                         List { each, role, separator: comma(), only_others: false, only_group: false },
@@ -101,7 +102,7 @@ impl Description {
                 }
             }
             let Some(system) = &role.system else { continue };
-            let known = Vec::from_iter(shipped.keys().copied());
+            let known: Vec<_> = shipped.keys().copied().collect();
             let text = shipped.get(system.as_str()).ok_or_else(|| {
                 format!("`roles.{name}`: {}", crate::config::unknown_name("system", system, &known))
             })?;
@@ -163,7 +164,8 @@ impl Description {
         for (name, role) in &self.roles {
             for group_number in 1..=role.groups {
                 let group = if role.groups == 1 { name.clone() } else { format!("{name}-{group_number}") };
-                let (order, serves_clients) = (role.order, role.clients || !has_frontend);
+                let order = role.order;
+                let serves_clients = role.clients || !has_frontend;
                 let member = Member {
                     role: name.clone(),
                     group,
@@ -238,10 +240,11 @@ impl Description {
 
     /// Checks that no name of a node, group, role or job is ambiguous.
     fn check_names(&self) -> Result<(), String> {
-        let mut roles = BTreeMap::from_iter(self.jobs.keys().map(|job| (job.clone(), format!("jobs.{job}"))));
+        let mut roles: BTreeMap<_, _> =
+            self.jobs.keys().map(|job| (job.clone(), format!("jobs.{job}"))).collect();
         for Group { name, role, nodes } in self.groups(&self.node_names(0)) {
             let own = format!("roles.{role}");
-            for name in BTreeSet::from_iter(nodes.into_iter().chain([name, role])) {
+            for name in nodes.into_iter().chain([name, role]).collect::<BTreeSet<_>>() {
                 if let Some(other) = roles.insert(name.clone(), own.clone()).filter(|other| *other != own) {
                     return Err(format!(
                         "`{own}`: a fault could not tell its `{name}` from that of `{other}`. Use another name"

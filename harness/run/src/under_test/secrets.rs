@@ -41,7 +41,8 @@ impl Description {
             .iter()
             .filter_map(|(name, option)| Some((name.as_str(), option.default.as_deref()?)));
         let given = given.iter().filter_map(|option| option.split_once('='));
-        let (mut variables, mut option) = (Variables::default(), None);
+        let mut variables = Variables::default();
+        let mut option = None;
         for (other, value) in defaults.chain(given) {
             variables.set(other, value);
             if other == name {

@@ -103,8 +103,8 @@ impl ClusterSettings {
 
     /// Returns these settings for the clients of `workload`.
     pub fn for_workload(self, workload: &Source, description: &Description) -> ClusterSettings {
-        let (probe, has_own_workload) =
-            (workload.probe(description.supports_register()), matches!(workload, Source::Program(_)));
+        let probe = workload.probe(description.supports_register());
+        let has_own_workload = matches!(workload, Source::Program(_));
         let workload = if let Source::BuiltIn(entry) = workload { entry.name } else { "" };
         ClusterSettings { probe, workload, has_own_workload, ..self }
     }
@@ -113,7 +113,7 @@ impl ClusterSettings {
     pub(super) fn node_path(&self, directories: &[PathBuf]) -> String {
         let possible =
             directories.iter().filter(|directory| !self.remote_programs.is_empty() || directory.is_dir());
-        Vec::from_iter(possible.map(|directory| directory.to_string_lossy())).join(":")
+        possible.map(|directory| directory.to_string_lossy()).collect::<Vec<_>>().join(":")
     }
 
     /// Returns a node's client port.

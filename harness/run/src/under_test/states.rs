@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn a_line_gets_the_time_of_the_first_poll_that_saw_it() {
-        let (mut tracked, start) = (TrackedState::default(), Instant::now());
+        let mut tracked = TrackedState::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         for (lines, seconds) in [(2, 0), (2, 1), (5, 2)] {
             tracked.update((BTreeMap::new(), lines), at(seconds));

@@ -63,8 +63,8 @@ impl System {
             .programs()
             .into_iter()
             .filter(|name| name.contains('/') && !name.starts_with(['{', '/']));
-        let own =
-            Vec::from_iter(programs.map(|name| format!("{{system}}/{}", name.trim_start_matches("./"))));
+        let own: Vec<_> =
+            programs.map(|name| format!("{{system}}/{}", name.trim_start_matches("./"))).collect();
         let mut words = vec![self.text.as_str(), &commands];
         words.extend(own.iter().map(String::as_str));
         words.extend(self.files.iter().map(|(name, _)| *name));
@@ -277,13 +277,13 @@ impl Selection<'_> {
                         || TestOptions::parse(&text, name).is_ok()
                 })
         };
-        let mut names = Vec::from_iter(
-            self.withheld
-                .iter()
-                .chain(self.unnamed.keys().filter(|name| !is_hidden(name)))
-                .filter(|name| !is_expected(name))
-                .map(|name| name.display().to_string()),
-        );
+        let mut names: Vec<_> = self
+            .withheld
+            .iter()
+            .chain(self.unnamed.keys().filter(|name| !is_hidden(name)))
+            .filter(|name| !is_expected(name))
+            .map(|name| name.display().to_string())
+            .collect();
         let refused = self.with_login_key.iter().filter(|name| self.is_requested(name));
         names.extend(
             refused.map(|name| format!("{} (never, because it has a key of hosts.toml)", name.display())),
@@ -358,7 +358,7 @@ mod tests {
     fn select(project: &Path, description: &str) -> Result<(String, String)> {
         let inventory = Inventory { key: Some(project.join("vm.pem")), ..Inventory::default() };
         let selection = Selection::of(project, description.to_owned(), &inventory)?;
-        let names = Vec::from_iter(selection.files.keys().skip(1).map(|name| name.display().to_string()));
+        let names: Vec<_> = selection.files.keys().skip(1).map(|name| name.display().to_string()).collect();
         Ok((names.join(" "), selection.warning().unwrap_or_default()))
     }
 

@@ -27,7 +27,7 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
     if cluster.system.description.is_local() {
         cluster.shared_directory()?;
     }
-    let mut jobs = Vec::from_iter(&cluster.system.description.jobs);
+    let mut jobs: Vec<_> = cluster.system.description.jobs.iter().collect();
     jobs.sort_by_key(|(_, job)| job.order);
     for (node, member) in cluster.members.iter().enumerate() {
         if node == 0 || cluster.members[node - 1].order < member.order {
@@ -103,12 +103,14 @@ where
     F: Fn(Duration) -> Fut,
     Fut: Future<Output = Result<Readiness>>,
 {
-    let (begin, _step) = (Instant::now(), cluster.begin_step(format!("waiting until the nodes are {what}")));
+    let begin = Instant::now();
+    let _step = cluster.begin_step(format!("waiting until the nodes are {what}"));
     loop {
         let timeout = (begin.elapsed() * 2).min(within.saturating_sub(begin.elapsed())).max(CHECK_TIMEOUT);
         let Err(detail) = check(timeout).await? else { return Ok(()) };
         if begin.elapsed() >= within {
-            let (system, seconds) = (&cluster.system.name, begin.elapsed().as_secs_f64());
+            let system = &cluster.system.name;
+            let seconds = begin.elapsed().as_secs_f64();
             let fix = if cluster.is_attached {
                 "Check the addresses in hosts.toml and whether the nodes are running"
             } else {

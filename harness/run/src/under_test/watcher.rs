@@ -145,11 +145,13 @@ impl Watcher {
     /// Starts to poll a node's log file and the named states that its description defines. This runs in its own task, because the
     /// command that detects a state may be slow.
     pub(super) fn track(&mut self, processes: &Arc<Processes>, node: usize, mut tracker: StateTracker) {
-        let (processes, shared) = (Arc::clone(processes), Arc::clone(&self.shared));
+        let processes = Arc::clone(processes);
+        let shared = Arc::clone(&self.shared);
         let mut changes = self.changes[node].clone();
         self.tasks.spawn(async move {
             loop {
-                let (began, processes) = (Instant::now(), Arc::clone(&processes));
+                let began = Instant::now();
+                let processes = Arc::clone(&processes);
                 let is_instant = processes.nodes[node].host.is_supervised() && !tracker.has_commands();
                 let poll = move || {
                     let process = &processes.nodes[node];
@@ -308,10 +310,12 @@ impl Watch {
 
     fn note(&mut self, status: NodeStatus, digest_at: Option<u64>) {
         let leads = status.leads();
-        let (at, applied) = (Instant::now(), status.applied);
+        let at = Instant::now();
+        let applied = status.applied;
         let last = lock(&self.shared.views)[self.node];
         let advanced_at = last.filter(|last| last.applied == applied).map_or(at, |last| last.advanced_at);
-        let (term, log) = (status.term, status.log);
+        let term = status.term;
+        let log = status.log;
         lock(&self.shared.views)[self.node] =
             Some(View { at, leads, term, applied, log, advanced_at, is_responsive: true });
         self.group().newest_term_led.fetch_max(status.newest_term_led, Ordering::Relaxed);

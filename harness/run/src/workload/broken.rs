@@ -49,7 +49,8 @@ fn run(workload: &str, flaw: Flaw, from: Onset) -> Verdict {
     let options = format!(
         "workload = '{workload}'\ntime-limit = '{seconds}s'\nrate = 200\n{keys}\nrecovery-timeout = '3s'"
     );
-    let (mut map, mut affected) = (InMemory::new(Breakage::None), 0);
+    let mut map = InMemory::new(Breakage::None);
+    let mut affected = 0;
     simulated::run(&options, move |moment: Moment, op: &Op| {
         let has_begun = match from {
             Onset::Start => true,
@@ -117,7 +118,9 @@ fn every_workload_passes_the_correct_system_and_no_broken_one() {
             } else {
                 validity == Validity::Unknown
             };
-            wrong.extend((!is_right).then(|| format!("{workload}: {flaw:?} from {from:?} is {validity:?}")));
+            if !is_right {
+                wrong.push(format!("{workload}: {flaw:?} from {from:?} is {validity:?}"));
+            }
         }
     }
     assert_eq!(wrong, [""; 0]);

@@ -60,7 +60,8 @@ pub(super) struct Circumstances<'a> {
 impl Circumstances<'_> {
     /// Evaluates the result of an execution. Blocks while it checks histories.
     pub fn judge(&self, executed: &Executed) -> Judgement {
-        let (mut judgement, mut tests) = (Judgement::default(), Tests::default());
+        let mut judgement = Judgement::default();
+        let mut tests = Tests::default();
         for report in &executed.results.test_reports {
             if let Err(error) = tests.add(report) {
                 judgement

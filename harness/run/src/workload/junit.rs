@@ -77,8 +77,8 @@ impl Tests {
             if skipped.is_some_and(|it| it.attribute("type") == Some("todo")) {
                 continue;
             }
-            let errors =
-                Vec::from_iter(node.children().filter(|child| FAILURES.contains(&child.tag_name().name())));
+            let errors: Vec<_> =
+                node.children().filter(|child| FAILURES.contains(&child.tag_name().name())).collect();
             let has_run = skipped.is_none()
                 && !matches!(node.attribute("status"), Some("notrun" | "disabled" | "skipped"));
             let is_test = node.has_tag_name("testcase") && node.has_attribute("name");
@@ -105,7 +105,7 @@ pub(super) fn is_only_a_runner(words: &[String]) -> bool {
             || word.contains('=')
             || word.starts_with(|first: char| first == '-' || first.is_ascii_digit())
     };
-    match Vec::from_iter(words.iter().map(String::as_str))[..] {
+    match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["sh" | "bash", "-c" | "-ec", line] => {
             !line.trim().contains([';', '&', '|', '\n'])
                 && shlex::split(line)
@@ -130,7 +130,7 @@ fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
         None if ["", "test-failed"].contains(&&*kind) => return None,
         None => slug(&message),
     };
-    let lines = Vec::from_iter(message.lines().map(str::trim).filter(|line| !line.is_empty()));
+    let lines: Vec<_> = message.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     Some(CommandFailure::Test {
         name: full_name(test),
         error: format!("{kind}@{place}"),
@@ -141,9 +141,8 @@ fn failure(test: Node<'_, '_>, error: Node<'_, '_>) -> Option<CommandFailure> {
 
 fn full_name(test: Node<'_, '_>) -> String {
     let scopes = test.ancestors().filter(|node| !node.has_tag_name("testsuites"));
-    let mut names = Vec::from_iter(
-        scopes.flat_map(|node| [node.attribute("name"), node.attribute("classname")]).flatten(),
-    );
+    let mut names: Vec<_> =
+        scopes.flat_map(|node| [node.attribute("name"), node.attribute("classname")]).flatten().collect();
     names.retain(|name| !name.is_empty());
     names.dedup();
     names.reverse();
@@ -174,9 +173,8 @@ fn place(trace: &str) -> Option<String> {
         )
     });
     let own = trace.lines().filter(|line| !LIBRARIES.iter().any(|library| line.contains(library)));
-    let mut frames = Vec::from_iter(
-        own.filter_map(|line| FRAME.captures(line)).map(|it| format!("{}:{}", &it[1], &it[2])),
-    );
+    let mut frames: Vec<_> =
+        own.filter_map(|line| FRAME.captures(line)).map(|it| format!("{}:{}", &it[1], &it[2])).collect();
     frames.dedup();
     if frames.len() > NAMED_FRAMES {
         let rest = frames.split_off(NAMED_FRAMES).join("+");

@@ -42,14 +42,18 @@ pub(crate) fn run(options: &str, system: impl FnMut(Moment, &Op) -> Reply + 'sta
         (Observation::recovery(0, None), generator::phases(vec![again, old_keys]).boxed()),
         (Observation::FinalReads { is_custom: false }, final_generator),
     ];
-    let (system, count) = (Rc::new(RefCell::new(system)), Rc::new(Cell::new(0)));
-    let (mut events, mut now_ns): (Vec<Event>, u64) = (Vec::new(), 0);
+    let system = Rc::new(RefCell::new(system));
+    let count = Rc::new(Cell::new(0));
+    let mut events: Vec<Event> = Vec::new();
+    let mut now_ns: u64 = 0;
     let mut retired = vec![0_u64; config.threads()];
     for (phase, (start, generator)) in (0_u64..).zip(phases) {
         events.push(start.draft().at(events.len() as u64, now_ns));
         // Each simulation counts events, time and processes from 0.
-        let (first, origin_ns) = (events.len() as u64, now_ns);
-        let (system, count) = (Rc::clone(&system), Rc::clone(&count));
+        let first = events.len() as u64;
+        let origin_ns = now_ns;
+        let system = Rc::clone(&system);
+        let count = Rc::clone(&count);
         let simulation = Simulation::new(config.threads()).reply_at(move |phase_ns, invocation| {
             let Thread::Client(thread) = invocation.thread else { unreachable!("there are no faults") };
             let moment = Moment {

@@ -33,7 +33,8 @@ fn assert_verdict((validity, reason): (Validity, String), expected: Validity, ex
 /// number of its operation.
 fn lagging_replicas(is_lost: fn(u64) -> bool) -> impl FnMut(usize, &Op) -> Outcome {
     let replicas = [(); NODES].map(|()| InMemory::new(Breakage::None));
-    let (mut in_transit, mut now) = (VecDeque::<(u64, usize, Op)>::new(), 0);
+    let mut in_transit = VecDeque::<(u64, usize, Op)>::new();
+    let mut now = 0;
     move |node, op| {
         now += 1;
         while let Some((_, to, update)) = in_transit.front().filter(|(sent, ..)| sent + 500 < now) {

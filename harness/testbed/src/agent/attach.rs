@@ -29,7 +29,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 pub fn attach(directory: &Path, serve: &[String]) -> Result<()> {
     let stream = find_or_start(directory, serve)?;
     let owned = |fd: std::os::fd::BorrowedFd<'_>| fd.try_clone_to_owned().map(File::from);
-    let (input, output) = (owned(std::io::stdin().as_fd()), owned(std::io::stdout().as_fd()));
+    let input = owned(std::io::stdin().as_fd());
+    let output = owned(std::io::stdout().as_fd());
     let relayed = input.and_then(|input| relay(stream, input, output?));
     relayed.context("relaying the connection")
 }
@@ -41,7 +42,8 @@ fn relay(
     input: impl Read + Send + 'static,
     output: impl Write + Send + 'static,
 ) -> std::io::Result<()> {
-    let (to_agent, from_agent) = (stream.try_clone()?, stream.try_clone()?);
+    let to_agent = stream.try_clone()?;
+    let from_agent = stream.try_clone()?;
     let (done, is_done) = channel();
     thread::Builder::new().name("to-agent".to_owned()).spawn(move || {
         copy(input, &to_agent);

@@ -194,7 +194,7 @@ pub fn serve_healing(
                 Response::Host(machine::on_machine(&files, work).map_err(HostFailure::from))
             }
             Work::ShutDown { remove: true } if report.left.is_empty() => Response::CleanedUp(CleanupReport {
-                left: Vec::from_iter(remove_directory(directory).err()),
+                left: remove_directory(directory).err().into_iter().collect(),
                 ..CleanupReport::default()
             }),
             other => bail!("unexpected request: {other:?}"),

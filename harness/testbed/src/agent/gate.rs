@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn close_waits_for_guards_and_rejects_new_ones() {
-        let (gate, has_left) = (Gate::default(), AtomicBool::new(false));
+        let gate = Gate::default();
+        let has_left = AtomicBool::new(false);
         std::thread::scope(|threads| {
             let guard = gate.enter().expect("it is open");
             threads.spawn(|| {

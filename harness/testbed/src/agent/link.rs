@@ -41,7 +41,8 @@ impl Link {
         let (queue, message) = channel();
         // Cannot fail: the receiver is still in scope.
         let _ = queue.send((line(welcome)?, self.responses.enter()));
-        let (ours, written) = (stream.try_clone()?, stream.try_clone()?);
+        let ours = stream.try_clone()?;
+        let written = stream.try_clone()?;
         let mut latest = lock(&self.latest);
         if number <= latest.number {
             return Ok(false);

@@ -116,8 +116,8 @@ mod tests {
 
     #[test]
     fn the_raw_clock_advances_and_the_tick_is_in_range() {
-        let (first, second) =
-            (ThisMachine.read().expect("the call succeeds"), ThisMachine.read().expect("the call succeeds"));
+        let first = ThisMachine.read().expect("the call succeeds");
+        let second = ThisMachine.read().expect("the call succeeds");
         assert!(second.raw_ns > first.raw_ns);
         // This only reads the tick: `modes` is 0.
         assert!((9_000..=11_000).contains(&ThisMachine.tick_us().expect("the call succeeds")));

@@ -133,7 +133,8 @@ impl Container {
             fs::set_permissions(&self.directory, Permissions::from_mode(0o700))?;
             self.create_volumes()?;
         }
-        let (path, json) = (self.launcher.path(&self.node), serde_json::to_string(self)?);
+        let path = self.launcher.path(&self.node);
+        let json = serde_json::to_string(self)?;
         fs::write(&path, format!("#!{} {CONTAINER_PROCESS}\n{json}\n", self.state("labrys").display()))?;
         Ok(fs::set_permissions(&path, Permissions::from_mode(0o700))?)
     }

@@ -59,7 +59,9 @@ fn with_output_directory(mut container: Container) -> Container {
         else {
             continue;
         };
-        container.mounts.extend(Path::new(&path).is_dir().then(|| Mount::in_place(&path, true)));
+        if Path::new(&path).is_dir() {
+            container.mounts.push(Mount::in_place(&path, true));
+        }
         container.environment.insert(name.to_owned(), path);
     }
     // These keep test runners from repeating a cached result. `GODEBUG` is a list.
@@ -119,7 +121,9 @@ fn mount_all(container: &Container, root: &Root) -> Result<()> {
     mounts.extend(disk.map(|disk| at(container.state("cover"), disk, true)));
     mounts.extend(DEVICES.map(|device| Mount::in_place(device, false)));
     let clock = Path::new(labrys_simulator::CLOCK_FILE);
-    mounts.extend(clock.exists().then(|| Mount::in_place(clock, true)));
+    if clock.exists() {
+        mounts.push(Mount::in_place(clock, true));
+    }
     mounts.extend(container.mounts.iter().cloned());
     let mut opened = Vec::new();
     for Mount { source, target, is_writable } in mounts {

@@ -56,7 +56,8 @@ impl User {
 /// umoci keeps the original owner in an extended attribute, as a Protocol Buffers message whose first field is the UID
 /// (<https://rootlesscontaine.rs>).
 fn owner(root: &Root, path: &str) -> Option<u32> {
-    let (file, mut message) = (root.open(Path::new(path)).ok()?, [0_u8; 16]);
+    let file = root.open(Path::new(path)).ok()?;
+    let mut message = [0_u8; 16];
     rustix::fs::getxattr(path_of(&file), "user.rootlesscontainers", &mut message[..]).ok()?;
     let [0x08, varint @ ..] = message else { return None };
     let last = varint.iter().position(|byte| byte & 0x80 == 0)?;

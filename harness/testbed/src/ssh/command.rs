@@ -65,7 +65,8 @@ pub(super) fn script(
     arguments: &[String],
 ) -> String {
     let programs_directory = directory.join("bin");
-    let (directory_text, programs_directory) = (directory.display(), programs_directory.display());
+    let directory_text = directory.display();
+    let programs_directory = programs_directory.display();
     // Files in this directory may be run as root, so it must be owned by this user and writable by no one else.
     let mut script = format!(
         "umask 022; mkdir -p '{programs_directory}' || exit 1; \
@@ -74,7 +75,7 @@ pub(super) fn script(
          sum() {{ sha256sum | cut -d ' ' -f 1; }}; "
     );
     let sudo = if sudo { "sudo -n -- " } else { "" };
-    let quoted = Vec::from_iter(arguments.iter().map(|argument| format!("'{argument}'"))).join(" ");
+    let quoted = arguments.iter().map(|argument| format!("'{argument}'")).collect::<Vec<_>>().join(" ");
     for programs in programs.chunk_by(|a, b| a.architecture == b.architecture) {
         let first = programs[0].on(directory).display().to_string();
         script.push_str(&format!(

@@ -76,7 +76,8 @@ impl LocalFiles {
         // The files stay on the machine until there is room.
         ensure!(room_mib > 0, "the disk of {} is full", self.nodes.display());
         let is_too_large = with_data && data_mib > room_mib;
-        let mut left_out = Vec::from_iter(is_too_large.then(|| format!("its data ({data_mib} MiB)")));
+        let mut left_out: Vec<_> =
+            is_too_large.then(|| format!("its data ({data_mib} MiB)")).into_iter().collect();
         for (file, length_bytes) in &files {
             if file.starts_with(SYSTEM_DIRECTORY) || is_data(file) && (is_too_large || !with_data) {
                 continue;
@@ -85,7 +86,9 @@ impl LocalFiles {
             let is_inside = file.components().all(|part| matches!(part, Component::Normal(_)));
             ensure!(is_inside, "{} is outside the node's directory", file.display());
             let start = if is_data(file) { 0 } else { length_bytes.saturating_sub(room_mib << 20) };
-            left_out.extend((start > 0).then(|| format!("the start of {}", file.display())));
+            if start > 0 {
+                left_out.push(format!("the start of {}", file.display()));
+            }
             download_file(agent, &directory.join(file), start, &self.nodes.join(agent.node()).join(file))?;
         }
         Ok((!left_out.is_empty())
@@ -135,7 +138,9 @@ pub fn heal_machines(
     let machines = machines.filter(|(_, node)| !how.only_unfetched || fetch_to(node).is_some());
     Ok(in_parallel(machines, |(machine, node)| {
         let mut arguments = agent_arguments("heal", &node.directory);
-        arguments.extend(how.force.then(|| "--force".to_owned()));
+        if how.force {
+            arguments.push("--force".to_owned());
+        }
         let transport = SshTransport::new(&config.inventory, machine, &programs, arguments);
         (node.name.clone(), heal(&transport, node, Healing { fetch_to: fetch_to(node), ..how }))
     }))

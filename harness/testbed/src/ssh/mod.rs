@@ -268,7 +268,9 @@ impl SshTestbed {
                 network.tcp_ports.retain(|port| greetings().all(|greeting| greeting.ssh_port != Some(*port)));
                 network.clients.extend(remote.transport.greeting().and_then(|greeting| greeting.client));
                 let address = remote.agent.address();
-                network.clients.extend((tunnel::may_end_on(address) == Some(true)).then_some(address));
+                if tunnel::may_end_on(address) == Some(true) {
+                    network.clients.insert(address);
+                }
                 // A client may be redirected to any address of the node, and then comes from another address too.
                 let direct = network
                     .addresses
@@ -292,7 +294,7 @@ impl SshTestbed {
 
     /// Returns a function that lists the unplanned outages of all machines so far.
     pub fn outages(&self) -> impl Fn() -> Vec<MachineOutage> + Send + Sync + use<> {
-        let agents = Vec::from_iter(self.remotes.iter().map(|remote| remote.agent.clone()));
+        let agents: Vec<_> = self.remotes.iter().map(|remote| remote.agent.clone()).collect();
         move || {
             let mut outages = broken_tunnels();
             outages.retain(|outage| !agents.iter().any(|agent| agent.was_rebooted_at(outage)));

@@ -64,7 +64,7 @@ impl HostChecks {
             Some(fix) => format!("{node}: {}: {}. Fix: {fix}", probe.name, probe.detail),
             None => format!("{node}: {}", probe.detail),
         };
-        let message = Vec::from_iter(self.failures().map(line)).join("\n");
+        let message = self.failures().map(line).collect::<Vec<_>>().join("\n");
         match self.failures().map(|check| check.obstacle).min() {
             None => Ok(()),
             Some(None) => bail!(message),
@@ -139,7 +139,7 @@ fn clock(asked_ms: u64, read_ms: u64, answered_ms: u64) -> ProbeResult {
 
 /// A reboot must hit neither this machine nor a second node.
 fn refuse_shared_kernels(remotes: &[Remote], checks: &mut HostChecks) {
-    let mut seen = Vec::from_iter(crate::identity::boot_id());
+    let mut seen: Vec<_> = crate::identity::boot_id().into_iter().collect();
     for remote in remotes.iter().filter(|remote| remote.needs.features.contains(&(Feature::Reboot, true))) {
         let Some(boot_id) = &remote.examination.boot_id else { continue };
         if seen.contains(boot_id) {

@@ -63,7 +63,8 @@ impl SshTransport {
         programs: &Arc<Vec<Program>>,
         arguments: Vec<String>,
     ) -> Arc<SshTransport> {
-        let (login, directory) = (inventory.login(machine), inventory.directory().to_owned());
+        let login = inventory.login(machine);
+        let directory = inventory.directory().to_owned();
         Arc::new(SshTransport {
             login,
             directory,

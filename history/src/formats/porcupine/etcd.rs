@@ -49,7 +49,8 @@ impl Requests {
         operation: &Operation,
         offset: usize,
     ) -> Result<(), Diagnostic> {
-        let (request, response) = (&operation.input, &operation.output);
+        let request = &operation.input;
+        let response = &operation.output;
         let (Some(client), Some(call_ns), Some(return_ns)) =
             (unsigned(&operation.client), unsigned(&operation.call), unsigned(&operation.returned))
         else {
@@ -89,10 +90,11 @@ impl Requests {
         response: &Value,
         kind: EventKind,
     ) -> Result<Vec<EtcdMicroOp>, String> {
-        let (transaction, response) = (field(request, "Txn"), field(response, "Txn"));
+        let transaction = field(request, "Txn");
+        let response = field(response, "Txn");
         let conditions = elements(transaction, "Conditions");
-        let (success, failure) =
-            (elements(transaction, "OperationsOnSuccess"), elements(transaction, "OperationsOnFailure"));
+        let success = elements(transaction, "OperationsOnSuccess");
+        let failure = elements(transaction, "OperationsOnFailure");
         let writes = |operations: &[Value]| {
             operations.iter().any(|operation| text(operation, "Type") != "range-operation")
         };
@@ -127,7 +129,8 @@ impl Requests {
         match text(operation, "Type") {
             "put-operation" => {
                 let put = field(operation, "Put");
-                let (key, lease) = (field(put, "Key").clone(), field(put, "LeaseID"));
+                let key = field(put, "Key").clone();
+                let lease = field(put, "LeaseID");
                 if !is_zero(lease) {
                     self.leased.entry(lease.clone()).or_default().push(key.clone());
                 }
@@ -148,7 +151,8 @@ impl Requests {
     /// absent.
     fn steps_of_range(&mut self, range: &Value, response: &Value) -> Vec<EtcdMicroOp> {
         let read = |key: &Value, value: Value| [Value::keyword("r"), key.clone(), value];
-        let (found, is_single) = (elements(response, "KVs"), text(range, "End").is_empty());
+        let found = elements(response, "KVs");
+        let is_single = text(range, "End").is_empty();
         self.is_lossy |= !is_single || found.iter().any(|found| !is_zero(field(found, "ModRevision")));
         if is_single {
             return vec![read(

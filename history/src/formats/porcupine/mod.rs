@@ -49,11 +49,9 @@ fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
     let parse = |objects: &mut Objects<'a>, names: &mut Names| {
         objects.parse(|json| json.deserialize_map(Fields(names)))
     };
-    let (mut interpreter, mut etcd, mut events) = (
-        Interpreter::new(Format::Porcupine, reader.options, reader.used),
-        etcd::Requests::default(),
-        Events::default(),
-    );
+    let mut interpreter = Interpreter::new(Format::Porcupine, reader.options, reader.used);
+    let mut etcd = etcd::Requests::default();
+    let mut events = Events::default();
     let mut push = |reader: &mut Reader<'a>, operation: Operation, offset: usize| {
         if etcd::is_request(&operation.input) {
             return etcd.push(reader, &operation, offset);
@@ -244,7 +242,8 @@ impl Events {
         // A missing output has no fields, whereas null is a result.
         let mut payload = Value::Map([].into());
         let mut operation = Operation { output: payload.clone(), ..Operation::default() };
-        let (mut kind, mut id) = (None, None);
+        let mut kind = None;
+        let mut id = None;
         let is_event = !fields
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case("call") || name.eq_ignore_ascii_case("input"));

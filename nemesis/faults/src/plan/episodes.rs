@@ -51,11 +51,13 @@ pub(super) fn episodes(kinds: &[(usize, &FaultKind)], seed: Seed, config: &PlanC
     let Some(restart) = kinds.iter().rposition(ends_processes).or(kinds.len().checked_sub(1)) else {
         return Episodes { faults: Vec::new(), last_ms: None, others };
     };
-    let (damages, afterwards) = (&kinds[..restart], &kinds[restart + 1..]);
+    let damages = &kinds[..restart];
+    let afterwards = &kinds[restart + 1..];
     let Times { unit_ms, before_restart_ms, length_ms, count } =
         Times::of(config, damages.len(), !afterwards.is_empty());
     let rng = &mut seed.rng();
-    let (mut faults, mut last_ms) = (Vec::new(), None);
+    let mut faults = Vec::new();
+    let mut last_ms = None;
     for episode in 1..=count {
         let restart_ms = config.fault_free_start_ms + episode * length_ms - RESTART_UNITS * unit_ms;
         let mut windows = Vec::new();

@@ -335,7 +335,7 @@ mod tests {
         for seed in 0..20 {
             let parts = kind.generate(&mut Seed(seed).rng(), window(5));
             let nodes = |part: &SequenceStep| match part.fault.target() {
-                Some(Target::Numbers(numbers)) => BTreeSet::from_iter(numbers.clone()),
+                Some(Target::Numbers(numbers)) => numbers.clone().into_iter().collect::<BTreeSet<_>>(),
                 other => panic!("{other:?}"),
             };
             let [damaged, first, second, others] = &parts.iter().map(nodes).collect::<Vec<_>>()[..] else {

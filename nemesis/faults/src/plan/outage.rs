@@ -37,14 +37,16 @@ pub(crate) fn within_budget<L: Copy>(
     windows: Vec<(L, Vec<Scheduled>)>,
     config: &PlanConfig,
 ) -> Vec<(L, Scheduled)> {
-    let (mut outages, mut sequence_ends_ms) = (Outages::new(config), 0);
+    let mut outages = Outages::new(config);
+    let mut sequence_ends_ms = 0;
     let limited =
         || windows.iter().filter(|(_, window)| window.iter().any(|one| is_limited(&one.fault, config)));
     if limited().any(|(_, window)| window.len() > 1) && limited().any(|(_, window)| window.len() == 1) {
         outages = outages.shared();
     }
     // `singles` may still be shortened by the next sequence; `faults` are final.
-    let (mut singles, mut faults) = (Vec::<(L, Scheduled)>::new(), Vec::new());
+    let mut singles = Vec::<(L, Scheduled)>::new();
+    let mut faults = Vec::new();
     for (label, window) in windows {
         match &window[..] {
             [fault] if !is_limited(&fault.fault, config) => {}
@@ -56,7 +58,9 @@ pub(crate) fn within_budget<L: Copy>(
             [first, ..] if outages.add_sequence(&window) => {
                 for (label, mut single) in singles.drain(..) {
                     single.duration_ms = single.duration_ms.min(first.at_ms - single.at_ms);
-                    faults.extend((single.duration_ms >= MINIMUM_INTERVAL_MS).then_some((label, single)));
+                    if single.duration_ms >= MINIMUM_INTERVAL_MS {
+                        faults.push((label, single));
+                    }
                 }
                 sequence_ends_ms = window.iter().map(ends_ms).fold(0, u64::max);
             }
@@ -393,7 +397,8 @@ mod tests {
 
     /// Computes the total outage by brute force, millisecond by millisecond.
     fn outage_ms(faults: &[Scheduled], config: &PlanConfig) -> u64 {
-        let (mut lost, mut has_no_leader) = (vec![0; LIMIT_MS as usize], vec![false; LIMIT_MS as usize]);
+        let mut lost = vec![0; LIMIT_MS as usize];
+        let mut has_no_leader = vec![false; LIMIT_MS as usize];
         for fault in faults {
             let nodes = nodes_lost(&fault.fault, config, None);
             let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, FAILOVER_MS);
@@ -403,7 +408,8 @@ mod tests {
                 has_no_leader[now_ms as usize] |= since_ms < without_leader_ms;
             }
         }
-        let (mut total_ms, mut recovers_ms) = (0, 0);
+        let mut total_ms = 0;
+        let mut recovers_ms = 0;
         for now_ms in 0..LIMIT_MS {
             if 2 * (config.node_count - lost[now_ms as usize].min(config.node_count)) <= config.node_count {
                 recovers_ms = now_ms + FAILOVER_MS;
@@ -469,7 +475,8 @@ mod tests {
 
     #[test]
     fn sequences_are_planned_atomically_and_exclusively() {
-        let (mut sequences, mut others) = (0, 0);
+        let mut sequences = 0;
+        let mut others = 0;
         for seed in 0..20 {
             let config = config("power-cut-staggered,kill:leader,pause:majority,clock-skew", 5);
             let faults = plan(Seed(seed), &config).schedule.faults;

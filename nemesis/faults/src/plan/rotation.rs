@@ -44,7 +44,9 @@ pub(super) fn rotation(
     let mut queue: Vec<_> = kinds.into_iter().map(|(position, kind)| (position, kind, 0)).collect();
     queue.shuffle(rng);
     let Some(times) = queue.first().map(|(_, kind, _)| config.times(kind)) else { return Vec::new() };
-    let (mut outages, mut windows, mut at_ms) = (Outages::new(config).shared(), Vec::new(), times.draw(rng));
+    let mut outages = Outages::new(config).shared();
+    let mut windows = Vec::new();
+    let mut at_ms = times.draw(rng);
     let rests = (config.kinds.len().min(SEQUENCES_FILLING_A_RUN) / queue.len()).max(1) as u64;
     let mut times_passed = 0;
     for _ in 0..MAXIMUM_STEPS_PER_KIND {

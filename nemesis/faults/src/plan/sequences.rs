@@ -47,8 +47,8 @@ pub(crate) fn rolling_upgrade(rng: &mut Rng, window: Window) -> Vec<SequenceStep
     let count = window.node_count as u64;
     let nodes = random_nodes(rng, window.node_count..=window.node_count, window.node_count);
     let turns = nodes.into_iter().zip(0..).map(|(node, turn): (usize, u64)| {
-        let (from_ms, until_ms) =
-            (window.duration_ms * turn / count, window.duration_ms * (turn + 1) / count);
+        let from_ms = window.duration_ms * turn / count;
+        let until_ms = window.duration_ms * (turn + 1) / count;
         let target = Target::Numbers(vec![node]);
         part(
             from_ms,
@@ -98,8 +98,10 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Sequence
     nodes.swap(0, if rng.random() { node_count / 2 } else { node_count - 1 });
     let (majority, last) = nodes.split_at(node_count / 2 + 1);
     let (first, next) = majority.split_at((node_count - 1) / 2);
-    let (all_down_ms, back_ms) = (duration_ms * 3 / 8, duration_ms.div_ceil(2));
-    let (slow, loss) = (slow_syncs(Target::Numbers(next.to_vec()), window), PowerLoss::Everything);
+    let all_down_ms = duration_ms * 3 / 8;
+    let back_ms = duration_ms.div_ceil(2);
+    let slow = slow_syncs(Target::Numbers(next.to_vec()), window);
+    let loss = PowerLoss::Everything;
     let cuts = [(first, 0, back_ms), (next, all_down_ms, back_ms), (last, all_down_ms, duration_ms)];
     let cuts = cuts.into_iter().filter(|(nodes, ..)| !nodes.is_empty()).map(|(nodes, from_ms, until_ms)| {
         part(from_ms, until_ms - from_ms, Fault::PowerCut { target: Target::Numbers(nodes.to_vec()), loss })
@@ -110,7 +112,8 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Sequence
 /// Slows down the syncs of all nodes, then cuts their power, keeping random sectors of their last writes. If syncs were fast, writes would
 /// rarely be in flight at the cut, and would be too small to tear.
 pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
-    let (cut_ms, down_ms) = (window.duration_ms / 3, window.duration_ms.div_ceil(10));
+    let cut_ms = window.duration_ms / 3;
+    let down_ms = window.duration_ms.div_ceil(10);
     vec![
         part(0, cut_ms + down_ms, slow_syncs(Target::All, window)),
         part(cut_ms, down_ms, Fault::PowerCut { target: Target::All, loss: PowerLoss::Reordered }),
@@ -125,7 +128,8 @@ pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep>
     let sync_ms = (window.duration_ms / 27).clamp(20, 300);
     let slow = Fault::Disk { target: target.clone(), fault: DiskFault::SlowSyncMs(sync_ms) };
     let cut = Fault::PowerCut { target, loss: PowerLoss::Reordered };
-    let (mut parts, mut offset_ms) = (vec![part(0, window.duration_ms, slow)], 0);
+    let mut parts = vec![part(0, window.duration_ms, slow)];
+    let mut offset_ms = 0;
     while offset_ms < window.duration_ms && parts.len() < MAX_STEPS as usize {
         let down_ms = (2 * sync_ms).min(window.duration_ms - offset_ms);
         parts.push(part(offset_ms, down_ms, cut.clone()));
@@ -147,7 +151,8 @@ pub(crate) fn exposed(
     let others = nodes.split_off(rng.random_range(1..=largest_minority(window.node_count)));
     let target = Target::Numbers(nodes);
     let Some(damage) = damage(rng, &target) else { return Vec::new() };
-    let (step_ms, restart) = (window.duration_ms / 16, Fault::Kill { target });
+    let step_ms = window.duration_ms / 16;
+    let restart = Fault::Kill { target };
     let brief_ms = step_ms.min(MINIMUM_INTERVAL_MS);
     let mut parts = vec![
         part(0, 4 * step_ms, damage),
@@ -201,11 +206,13 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceS
 /// that this side is a majority of the old configuration, and restarts those members. They know of the removal only from their logs, and
 /// must still respect it (Ongaro 2014, section 4.1). `nodes[0]` stays on the other side.
 fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<SequenceStep> {
-    let (duration_ms, minority_size) = (window.duration_ms, largest_minority(window.node_count));
+    let duration_ms = window.duration_ms;
+    let minority_size = largest_minority(window.node_count);
     let numbers = |nodes: &[usize]| Target::Numbers(nodes.to_vec());
     let (others, majority) = nodes.split_at((nodes.len() - 1) / 2);
     let (removed, restarted) = majority.split_at(minority_size);
-    let (join_ms, brief_ms) = (duration_ms / 3, duration_ms.div_ceil(10));
+    let join_ms = duration_ms / 3;
+    let brief_ms = duration_ms.div_ceil(10);
     let apart = |nodes: &[usize]| Fault::partition(PartitionShape::Apart(numbers(nodes)));
     vec![
         part(0, join_ms + brief_ms, apart(removed)),

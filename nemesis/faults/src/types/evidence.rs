@@ -320,7 +320,9 @@ impl fmt::Display for Evidence {
                 .map(|observation| observation.node.as_str());
             let mut nodes: Vec<&str> = nodes.collect();
             nodes.dedup();
-            parts.extend((!nodes.is_empty()).then(|| format!("{verb} {}", nodes.join(" "))));
+            if !nodes.is_empty() {
+                parts.push(format!("{verb} {}", nodes.join(" ")));
+            }
         }
         let offsets = self.clock_offsets_us();
         parts.extend(offsets.iter().map(|(node, us)| format!("clock of {node} {:+.1} ms", *us as f64 / 1e3)));
@@ -341,9 +343,15 @@ impl fmt::Display for Evidence {
             Effect::UnsyncedLost { lost, .. } => lost.bytes,
             _ => 0,
         });
-        parts.extend((messages > 0).then(|| format!("{messages} messages affected")));
-        parts.extend((operations > 0).then(|| format!("{operations} disk operations affected")));
-        parts.extend((lost > 0).then(|| format!("{lost} unsynced bytes lost{where_lost}")));
+        if messages > 0 {
+            parts.push(format!("{messages} messages affected"));
+        }
+        if operations > 0 {
+            parts.push(format!("{operations} disk operations affected"));
+        }
+        if lost > 0 {
+            parts.push(format!("{lost} unsynced bytes lost{where_lost}"));
+        }
         parts.extend(self.details.iter().filter_map(|observation| match &observation.effect {
             Effect::EndedEarly { by, earlier_ms } => {
                 Some(format!("ended {:.1} s early on {} by {by}", *earlier_ms as f64 / 1e3, observation.node))

@@ -24,7 +24,8 @@ impl Injector for Clock {
     }
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
-        let (clock, change) = (clock_of(node)?, change(&node.fault.resolved));
+        let clock = clock_of(node)?;
+        let change = change(&node.fault.resolved);
         // Fail before changing a clock that the daemon would ignore.
         clock.is_read()?;
         clock.set(rate_permille(node, change), change.and_then(ClockChange::jump_ms))
@@ -63,7 +64,8 @@ impl Injector for Clock {
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> StepResult {
-        let (clock, expected) = (clock_of(node)?, rate_permille(node, None));
+        let clock = clock_of(node)?;
+        let expected = rate_permille(node, None);
         clock.check(expected)?;
         if let Some(Measurement { to_ns, .. }) = clock.watch(expected)? {
             let offset_us = to_ns / 1_000;

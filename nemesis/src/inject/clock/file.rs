@@ -88,7 +88,8 @@ impl DaemonClock for Clock<'_> {
         if jumped_ns != by_ms.unsigned_abs().saturating_mul(1_000_000) {
             return Err(format!("its clock jumped by {jumped_ns} ns instead of {by_ms} ms").into());
         }
-        let (from_ns, to_ns) = (reading.offset_ns(reading.before_ns), reading.offset_ns(reading.after_ns));
+        let from_ns = reading.offset_ns(reading.before_ns);
+        let to_ns = reading.offset_ns(reading.after_ns);
         Ok(Some(Measurement { from_ns, to_ns, within_ns: 0 }))
     }
 
@@ -115,7 +116,8 @@ impl DaemonClock for Clock<'_> {
             );
             return Err(detail.into());
         }
-        let (from_ns, to_ns) = (first.offset_ns(first.after_ns), later.offset_ns(later.after_ns));
+        let from_ns = first.offset_ns(first.after_ns);
+        let to_ns = later.offset_ns(later.after_ns);
         Ok(Some(Measurement { from_ns, to_ns, within_ns }))
     }
 }
@@ -135,7 +137,8 @@ impl Clock<'_> {
 
     /// Waits for the response to the current command; `None` if the daemon is not running.
     fn answer(&self) -> Result<Option<Reading>, StepError> {
-        let (serial, file) = (self.command()?.serial, with_suffix(self.file, ".reading"));
+        let serial = self.command()?.serial;
+        let file = with_suffix(self.file, ".reading");
         // `Some(None)`: the daemon is not running.
         let waited = self.node.run.timeouts.wait_for(|| {
             let reading: Option<Reading> = read_json(self.node.host, &file)?;

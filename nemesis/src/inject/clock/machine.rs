@@ -40,7 +40,8 @@ impl Injector for MachineClock {
         let this = change(&node.fault.resolved);
         let (before, after) = hold(node, command(node, this))?;
         let Some(ms) = this.and_then(ClockChange::jump_ms) else { return Ok(()) };
-        let (from_ns, to_ns) = (off_ns(&before)?, off_ns(&after)?);
+        let from_ns = off_ns(&before)?;
+        let to_ns = off_ns(&after)?;
         let wanted_ns = ms.saturating_mul(1_000_000);
         let passed_ns = after.reading.raw_ns.saturating_sub(before.reading.raw_ns);
         // Allow for a drift that is active at the same time.
@@ -57,7 +58,8 @@ impl Injector for MachineClock {
         let this = change(&node.fault.resolved);
         let held = command(node, this);
         let (first, later) = watch(node, held.drift_percent)?;
-        let (from_us, to_us) = (off_ns(&first)? / 1_000, off_ns(&later)? / 1_000);
+        let from_us = off_ns(&first)? / 1_000;
+        let to_us = off_ns(&later)? / 1_000;
         let own = percent(max_deviation_permille(this.into_iter()));
         // A jump was already recorded in `apply`.
         if own == held.drift_percent && own != 0 {

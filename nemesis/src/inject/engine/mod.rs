@@ -186,11 +186,11 @@ impl Engine {
     /// Undoes what an earlier process has left, and returns the reports of the faults that are gone. A reboot stays, and keeps the node down
     /// for its duration.
     pub fn undo_inherited(&mut self) -> Vec<FaultReport> {
-        let ids = Vec::from_iter(
-            self.active()
-                .filter(|fault| fault.resolved.family() != Family::Reboot)
-                .map(|fault| fault.report.fault_id),
-        );
+        let ids: Vec<_> = self
+            .active()
+            .filter(|fault| fault.resolved.family() != Family::Reboot)
+            .map(|fault| fault.report.fault_id)
+            .collect();
         let mut reports = BTreeMap::new();
         let timeouts = self.run.timeouts;
         timeouts.retry_undo(|| {

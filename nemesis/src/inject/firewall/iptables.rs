@@ -111,7 +111,7 @@ impl<'a> Saved<'a> {
                 commands.push(format!("-I {hook} 1 {jump}"));
             }
         }
-        let present = Vec::from_iter(self.own().map(|(position, _)| position));
+        let present: Vec<_> = self.own().map(|(position, _)| position).collect();
         for (position, rule) in
             self.rules.of_table(self.table).filter(|(position, _)| !present.contains(position))
         {
@@ -125,7 +125,7 @@ impl<'a> Saved<'a> {
     }
 
     fn to_remove(&self) -> Vec<String> {
-        let mut commands = Vec::from_iter(self.own().map(|(_, line)| deletion(line)));
+        let mut commands: Vec<_> = self.own().map(|(_, line)| deletion(line)).collect();
         if self.has_chain && commands.len() == self.of_chain(&self.chain).count() {
             commands.extend(self.rules.hooks(self.table).iter().flat_map(|hook| self.to_remove_jumps(hook)));
             commands.push(format!("-X {}", self.chain));
@@ -139,7 +139,7 @@ fn deletion(line: &Line<'_>) -> String {
 }
 
 fn matches(rule: &Rule) -> String {
-    let mut words = Vec::from_iter(rule.source.map(|source| format!("-s {source}")));
+    let mut words: Vec<_> = rule.source.map(|source| format!("-s {source}")).into_iter().collect();
     words.extend(rule.destination.map(|destination| format!("-d {destination}")));
     words.extend(rule.protocol().map(|protocol| format!("-p {}", protocol.name())));
     if rule.meets_icmpv6() {

@@ -87,7 +87,7 @@ impl Ports {
             End::Source => "sport",
             End::Destination => "dport",
         };
-        (end, Vec::from_iter(self.numbers.iter().map(u16::to_string)).join(","))
+        (end, self.numbers.iter().map(u16::to_string).collect::<Vec<_>>().join(","))
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) fn list(rules: &Rules<'_>, table: Table) -> Result<Listing, HostError
     );
     let exists = rules.host.run("nft", &["list", "tables"])?.lines().any(|line| line == name);
     let text = if exists { rules.host.run("nft", &["list", &name])? } else { String::new() };
-    let counters = BTreeMap::from_iter(text.lines().filter_map(counter));
+    let counters: BTreeMap<_, _> = text.lines().filter_map(counter).collect();
     let is_complete = rules.of_table(table).all(|(position, _)| counters.contains_key(&position));
     Ok(Listing {
         counters,
@@ -60,7 +60,8 @@ fn chains(rules: &Rules<'_>, table: Table) -> String {
 
 fn matches(rule: &Rule) -> String {
     let family = family(rule.table());
-    let mut words = Vec::from_iter(rule.source.map(|source| format!("{family} saddr {source}")));
+    let mut words: Vec<_> =
+        rule.source.map(|source| format!("{family} saddr {source}")).into_iter().collect();
     words.extend(rule.destination.map(|destination| format!("{family} daddr {destination}")));
     if rule.meets_icmpv6() {
         words.push("meta l4proto != 58".to_owned());

@@ -141,7 +141,8 @@ impl<'a> Cluster<'a> {
                 member
                     .map_or_else(|| "no member".to_owned(), |member| format!("{} {}", member.role, member.id))
             };
-            let (before, after) = (describe(first), describe(last));
+            let before = describe(first);
+            let after = describe(last);
             if before != after {
                 self.node.record_on(name, Effect::MemberChanged { before, after });
             }
@@ -175,7 +176,8 @@ impl<'a> Cluster<'a> {
 
     /// Returns the member list of each node that responds.
     fn lists(&self) -> Vec<Members> {
-        let (run, fault) = (self.node.run, self.node.fault);
+        let run = self.node.run;
+        let fault = self.node.fault;
         let list = |name: &str, commands: &MembershipCommands| {
             serde_json::from_str(&query((run, fault), name, &commands.list)?).ok()
         };
@@ -254,7 +256,8 @@ impl<'a> Cluster<'a> {
 
     /// Kills a node, wipes its data, and restarts it as a new member that waits to be added.
     fn start_as_member(&self, name: &str, id: u64) -> StepResult {
-        let (node, commands) = (Node::new(self.node.run, self.node.fault, name)?, self.commands(name)?);
+        let node = Node::new(self.node.run, self.node.fault, name)?;
+        let commands = self.commands(name)?;
         if node.is_held_down() {
             return Err(format!("{name} is kept stopped by another fault").into());
         }

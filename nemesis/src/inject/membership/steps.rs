@@ -156,7 +156,8 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Members
         return MembershipStep::Change(change);
     }
     let Some((name, node)) = newcomers.first() else { return MembershipStep::Settled };
-    let (node_name, fresh) = ((*name).clone(), members.last_id + 1);
+    let node_name = (*name).clone();
+    let fresh = members.last_id + 1;
     match node.identity {
         Some(id) if id == fresh => MembershipStep::Add { node: node_name, id: fresh },
         _ => MembershipStep::Start { node: node_name, id: fresh },

@@ -360,7 +360,8 @@ fn a_sequence_runs_in_one_group_and_counts_from_its_leader() {
             7,
         )
     };
-    let (mut resolver, mut hit) = (Resolver::new(Seed(1)), BTreeMap::<_, BTreeSet<String>>::new());
+    let mut resolver = Resolver::new(Seed(1));
+    let mut hit = BTreeMap::<_, BTreeSet<String>>::new();
     for step in crate::plan(Seed(1), &config).schedule.faults {
         if let Fault::PowerCut { target, .. } | Fault::Restart { target, .. } =
             resolver.resolve(&step, sharded_view())
@@ -397,7 +398,7 @@ fn targets_name_roles_and_groups_and_majorities_are_those_of_a_group() {
     let view = sharded_view();
     let outcomes = |target: &str| {
         let chosen = |seed| chosen_nodes(&target.parse().unwrap(), &view, &mut Seed(seed).rng()).join(" ");
-        Vec::from_iter((0..200).map(chosen).collect::<BTreeSet<String>>())
+        (0..200).map(chosen).collect::<BTreeSet<String>>().into_iter().collect::<Vec<_>>()
     };
     assert_eq!(outcomes("gateway"), ["n7"]);
     assert_eq!(outcomes("shard without shard-1"), ["n4 n5 n6"]);

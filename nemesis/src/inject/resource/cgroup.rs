@@ -32,7 +32,8 @@ pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<L
         return Ok(None);
     }
     let ProcessIdentity { pid, start_ticks } = process;
-    let (run_tag, namespace) = (&node.run.run_tag, pid_namespace(node.host)?);
+    let run_tag = &node.run.run_tag;
+    let namespace = pid_namespace(node.host)?;
     let place = format!("{parent_cgroup}/labrys-{run_tag}-{}-{namespace}-{pid}-{start_ticks}", node.name);
     Ok(Some(Limit { process, by, place, back_to: Some(directory) }))
 }
@@ -176,7 +177,8 @@ mod tests {
     fn groups_of_the_run_are_removed_once_and_no_other_directory_is_touched() {
         let directory = tempfile::tempdir().unwrap();
         let group = |name: &str| directory.path().join(name);
-        let (ours, theirs) = (group("labrys-t-n1-7-9"), group("labrys-u-n1-7-9"));
+        let ours = group("labrys-t-n1-7-9");
+        let theirs = group("labrys-u-n1-7-9");
         let fault = |group: &PathBuf| {
             std::fs::create_dir(group).unwrap();
             let process = ProcessIdentity { pid: 7, start_ticks: 9 };

@@ -64,7 +64,8 @@ impl Injector for Cpu {
 
     fn undo(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
-        let (process, cpu_limiter) = (limit.process, CpuLimiter::new(node, limit));
+        let process = limit.process;
+        let cpu_limiter = CpuLimiter::new(node, limit);
         // Missing evidence must not prevent the undo.
         let _ = record_usage(node, &cpu_limiter);
         if let Some(percent) = lowest_share(node, limit, false) {

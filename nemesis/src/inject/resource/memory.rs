@@ -111,7 +111,8 @@ fn lower(node: &Node<'_>, limit: &Limit) -> StepResult {
     let Some(ResourceFault::MemoryMarginKib(margin_kib)) = fault_of(&node.fault.resolved) else {
         return Err("not a memory fault".into());
     };
-    let (host, place) = (node.host, &limit.place);
+    let host = node.host;
+    let place = &limit.place;
     let (limit_file, usage_file) = files(limit.by);
     let used_kib = if limit.by == LimitMechanism::Rlimit {
         data_kib(host, limit.process)?

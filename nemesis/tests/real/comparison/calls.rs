@@ -56,7 +56,9 @@ pub enum FileCall {
 impl Call {
     pub fn random(rng: &mut Rng) -> Call {
         let mut pick = |names: &[Name]| *names.choose(rng).unwrap();
-        let (file, directory, synced) = (pick(&FILES), pick(&DIRECTORIES), pick(&[".", "d", "d/e"]));
+        let file = pick(&FILES);
+        let directory = pick(&DIRECTORIES);
+        let synced = pick(&[".", "d", "d/e"]);
         let [one, other] = [(); 2].map(|()| pick(&[&FILES[..], &DIRECTORIES].concat()));
         let open_flags = [0, 0, libc::O_TRUNC, libc::O_EXCL, libc::O_APPEND, libc::O_DSYNC, libc::O_SYNC];
         let rename_flags = [RenameFlags::empty(), RenameFlags::NOREPLACE, RenameFlags::EXCHANGE];
@@ -81,8 +83,10 @@ impl FileCall {
     fn random(rng: &mut Rng, name: Name) -> FileCall {
         // Small ranges meet in one sector, and large ones span pages.
         let scale = *[300, 9_000].choose(rng).unwrap();
-        let (offset, length) = (rng.random_range(0..scale), rng.random_range(1..scale));
-        let (keep, zero) = (FallocateFlags::KEEP_SIZE, FallocateFlags::ZERO_RANGE);
+        let offset = rng.random_range(0..scale);
+        let length = rng.random_range(1..scale);
+        let keep = FallocateFlags::KEEP_SIZE;
+        let zero = FallocateFlags::ZERO_RANGE;
         let modes = [FallocateFlags::empty(), keep, keep | FallocateFlags::PUNCH_HOLE, zero, zero | keep];
         match rng.random_range(0..24) {
             0..14 => FileCall::Write(offset, length as usize, rng.random_range(1..=255)),

@@ -23,7 +23,8 @@ fn cases() -> u64 {
 
 /// Plays each sequence, cuts the power, and checks what is left. Returns the result of each call and the state after it.
 fn play_and_cut(kind: DiskKind, losses: &[PowerLoss]) -> Vec<(String, State)> {
-    let (mut seen, mut cuts_with_loss) = (Vec::new(), 0);
+    let mut seen = Vec::new();
+    let mut cuts_with_loss = 0;
     stage(kind, idle_daemon, |stage| {
         for (seed, loss) in (0..cases()).zip(losses.iter().cycle()) {
             let mut rng = Seed(seed).rng();

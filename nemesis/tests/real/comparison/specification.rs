@@ -125,7 +125,8 @@ fn the_specification_rejects_what_no_disk_leaves() {
         let history = History { states: contents.iter().copied().map(state).collect(), syncs: vec![sync] };
         left.iter().copied().filter(|left| history.allows(DiskKind::Ext4, &state(left)).is_ok()).collect()
     };
-    let (appends, left) = (["", "A", "AB"], ["", "\0", "A", "A\0", "\0B", "AB", "B"]);
+    let appends = ["", "A", "AB"];
+    let left = ["", "\0", "A", "A\0", "\0B", "AB", "B"];
     assert_eq!(allowed(&appends, (0, Synced::File(1)), &left), ["", "\0", "A", "A\0", "AB"]);
     assert_eq!(allowed(&appends, (1, Synced::File(1)), &left), ["A", "A\0", "AB"]);
     assert_eq!(allowed(&appends, (2, Synced::Data(1, 1..2)), &left), ["AB"]);

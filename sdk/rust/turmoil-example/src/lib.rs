@@ -43,7 +43,8 @@ impl Model for Register {
 async fn server(backup: Option<&str>) -> turmoil::Result {
     let socket = UdpSocket::bind(("0.0.0.0", PORT)).await?;
     let forwarding = UdpSocket::bind(("0.0.0.0", 0)).await?;
-    let (mut value, mut request) = (0, [0]);
+    let mut value = 0;
+    let mut request = [0];
     loop {
         let (_, client) = socket.recv_from(&mut request).await?;
         if request[0] != READ {

@@ -17,7 +17,8 @@ const WRITES: [u16; 2] = [1, 8];
 pub fn submit(call: &mut Call<'_>, _context: Address, count: i64, requests: Pointer<Address>) -> Outcome {
     for request in call.memory.get_all(requests, count.try_into().map_err(|_| Errno::INVAL)?)? {
         let request = call.memory.get(Pointer::<iocb>::new(request))?;
-        let (operation, file) = (request.aio_lio_opcode, call.descriptor(request.aio_fildes.cast_signed())?);
+        let operation = request.aio_lio_opcode;
+        let file = call.descriptor(request.aio_fildes.cast_signed())?;
         let is_plain = READS.contains(&operation) || WRITES.contains(&operation);
         if !is_plain || file.kind != FileType::RegularFile || is_read_only(&file.file) {
             return Err(call.deny(
@@ -63,6 +64,8 @@ pub fn get_events(
 fn completed(call: &Call<'_>, context: u64) -> Result<u64, Failure> {
     let field =
         |index: u64| call.memory.half_word(context + 4 * index).map(u64::from).map_err(|_| Errno::INVAL);
-    let (size, head, tail) = (field(1)?, field(2)?, field(3)?);
+    let size = field(1)?;
+    let head = field(2)?;
+    let tail = field(3)?;
     Ok((tail + size).saturating_sub(head).checked_rem(size).ok_or(Errno::INVAL)?)
 }

@@ -182,7 +182,8 @@ pub struct Call<'c> {
 
 impl<'c> Call<'c> {
     pub fn new(world: &'c mut World, files: &'c mut Files, tid: Tid, pending: Pending) -> Call<'c> {
-        let (process, machine) = (world.thread(tid).process, world.thread(tid).machine);
+        let process = world.thread(tid).process;
+        let machine = world.thread(tid).machine;
         Call {
             world,
             files,

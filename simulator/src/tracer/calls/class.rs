@@ -111,7 +111,7 @@ fn of_write(
     }
     let words = bytes.split(|byte| !byte.is_ascii_alphanumeric());
     let words = words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic));
-    Ok(CallClass::LogLine(xxh3_64(&Vec::from_iter(words.take(WORDS)).concat())))
+    Ok(CallClass::LogLine(xxh3_64(&words.take(WORDS).collect::<Vec<_>>().concat())))
 }
 
 /// Returns whether a path leads to the files of the host, or is one that Labrys itself looks at.

@@ -57,10 +57,10 @@ impl Files {
         let device_of = |path: &Path| Some(rustix::fs::stat(path).ok()?.st_dev);
         let views =
             config.visible.iter().filter(|path| !REPLACED.iter().any(|top| Path::new(top).starts_with(path)));
-        let views = Vec::from_iter(views.cloned().chain([places::MOVED.into(), places::HERE.into()]));
+        let views: Vec<_> = views.cloned().chain([places::MOVED.into(), places::HERE.into()]).collect();
         let of_machine = views.iter().map(PathBuf::as_path).chain(["/", "/usr", "/etc"].map(Path::new));
-        let mut file_systems =
-            BTreeMap::from_iter(of_machine.filter_map(device_of).map(|device| (device, FileSystem::Machine)));
+        let mut file_systems: BTreeMap<_, _> =
+            of_machine.filter_map(device_of).map(|device| (device, FileSystem::Machine)).collect();
         file_systems.extend(
             REPLACED
                 .map(Path::new)
@@ -221,7 +221,8 @@ fn modification_time(call: &mut Call<'_>, named: Named, real: &Identity) -> Time
     if call.files.is_machine(real.device) || call.files.stamps.is_virtual(real.modified) {
         return real.modified;
     }
-    let (now_ns, path) = (call.now_ns(ClockKind::Wall), path_from_outside(call, named));
+    let now_ns = call.now_ns(ClockKind::Wall);
+    let path = path_from_outside(call, named);
     let open = |flags| {
         rustix::fs::open(path.as_ref().ok()?, OFlags::PATH | OFlags::CLOEXEC | flags, Mode::empty()).ok()
     };

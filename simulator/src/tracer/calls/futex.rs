@@ -84,7 +84,8 @@ fn wait(call: &mut Call<'_>, futex: Futex, value: u32, bits: u32) -> Outcome {
                 return Err(Errno::AGAIN.into());
             }
             call.world.next_ticket += 1;
-            let (key, ticket) = (key_of(call, futex)?, call.world.next_ticket);
+            let key = key_of(call, futex)?;
+            let ticket = call.world.next_ticket;
             call.pending.futex = Queued::Waiting { key, bits, ticket, address: futex.word.0, value };
         }
     }
@@ -97,7 +98,8 @@ fn wait(call: &mut Call<'_>, futex: Futex, value: u32, bits: u32) -> Outcome {
 /// Takes a futex with priority inheritance, whose word is the ID of its owner. There are no priorities to
 /// inherit.
 fn lock(call: &mut Call<'_>, futex: Futex, waits: bool) -> Outcome {
-    let (word, own) = (call.memory.get(futex.word)?, call.tid.cast_unsigned());
+    let word = call.memory.get(futex.word)?;
+    let own = call.tid.cast_unsigned();
     match word & FUTEX_TID_MASK {
         0 => {
             call.memory.set(futex.word, own | word & (FUTEX_OWNER_DIED | FUTEX_WAITERS))?;
@@ -154,7 +156,8 @@ fn shared_key(line: &str, address: u64) -> Option<FutexKey> {
     let hexadecimal = |text| u64::from_str_radix(text, 16).ok();
     let mut fields = line.split(' ');
     let (start, end) = fields.next()?.split_once('-')?;
-    let (start, end) = (hexadecimal(start)?, hexadecimal(end)?);
+    let start = hexadecimal(start)?;
+    let end = hexadecimal(end)?;
     if !(start..end).contains(&address) || !fields.next()?.ends_with('s') {
         return None;
     }

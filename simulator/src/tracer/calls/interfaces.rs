@@ -119,7 +119,8 @@ pub fn answer(call: &mut Call<'_>, socket: BorrowedFd<'_>) -> Result<(), Failure
     let request = call.pending.bytes.clone();
     let header = request.get(..HEADER_BYTES).ok_or(Errno::INVAL)?;
     let message = |kind: u16, body: Vec<u8>| {
-        let (length, flags) = ((HEADER_BYTES + body.len()) as u32, libc::NLM_F_MULTI as u16);
+        let length = (HEADER_BYTES + body.len()) as u32;
+        let flags = libc::NLM_F_MULTI as u16;
         let start = [&length.to_le_bytes()[..], &kind.to_le_bytes(), &flags.to_le_bytes()].concat();
         [&start, &header[8..12], &call.process.to_le_bytes(), &body].concat()
     };
@@ -176,7 +177,8 @@ pub fn ioctl(call: &mut Call<'_>, request: u64, at: Address) -> Outcome {
 
 /// Fills a `struct ifconf`. Without a buffer, it reports the size that is needed.
 fn list(call: &Call<'_>, at: Address, all: &[Interface]) -> Outcome {
-    let (room, buffer_at) = (call.memory.half_word(at)? as usize, call.memory.word(at + 8)?);
+    let room = call.memory.half_word(at)? as usize;
+    let buffer_at = call.memory.word(at + 8)?;
     let count = if buffer_at == 0 { all.len() } else { room / REQUEST_BYTES };
     let entry = |it: &Interface| [it.padded_name(), internet_address((it.address, 0)), vec![0; 8]].concat();
     let bytes: Vec<u8> = all.iter().take(count).flat_map(entry).collect();

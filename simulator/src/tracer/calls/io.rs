@@ -342,7 +342,8 @@ fn send_datagram(call: &mut Call<'_>, descriptor: &Descriptor, output: &Output) 
         call.note_missing("control messages and MSG_MORE in a datagram");
     }
     call.record_on(descriptor, to);
-    let (network, bytes) = (&mut call.world.network, &call.pending.bytes);
+    let network = &mut call.world.network;
+    let bytes = &call.pending.bytes;
     let parts = match network.sockets[&descriptor.inode].options.get(&(libc::IPPROTO_UDP, UDP_SEGMENT)) {
         Some(&size @ 1..) if !bytes.is_empty() => bytes.chunks(size as usize).collect(),
         Some(_) | None => vec![&bytes[..]],
@@ -404,7 +405,8 @@ fn write_some(call: &mut Call<'_>, descriptor: Descriptor) -> Outcome {
 }
 
 pub fn sendfile(call: &mut Call<'_>, to: Fd, from: Fd) -> Outcome {
-    let (descriptor, source) = (call.descriptor(to)?, call.descriptor(from)?);
+    let descriptor = call.descriptor(to)?;
+    let source = call.descriptor(from)?;
     if source.kind != FileType::RegularFile || call.files.is_in_proc(&source)? {
         return Err(Errno::INVAL.into());
     }

@@ -52,9 +52,11 @@ use crate::trace::{Record, name_of};
 pub fn attempt(world: &mut World, files: &mut Files, tid: Tid) -> Result<bool, Error> {
     announce_signals(world);
     let thread = world.thread(tid);
-    let (machine, pending) = (thread.machine, thread.call.take().expect("the scheduler has checked it"));
-    let (number, is_first_attempt, time_ns) =
-        (pending.registers.orig_rax, pending.is_first_attempt, world.now_ns);
+    let machine = thread.machine;
+    let pending = thread.call.take().expect("the scheduler has checked it");
+    let number = pending.registers.orig_rax;
+    let is_first_attempt = pending.is_first_attempt;
+    let time_ns = world.now_ns;
     let mut call = Call::new(world, files, tid, pending);
     let known = call.known();
     let on_stop = std::mem::replace(&mut call.pending.on_stop, OnStop::GoesOn);

@@ -97,7 +97,8 @@ pub fn apply(call: &mut Call<'_>, descriptor: &Descriptor) -> Result<(), Errno> 
         interval_ns: tcp(libc::TCP_KEEPINTVL) * SECOND,
         probes: tcp(libc::TCP_KEEPCNT),
     });
-    let (user_ms, syn_retries) = (tcp(libc::TCP_USER_TIMEOUT), tcp(libc::TCP_SYNCNT));
+    let user_ms = tcp(libc::TCP_USER_TIMEOUT);
+    let syn_retries = tcp(libc::TCP_SYNCNT);
     let reuses_address =
         socket.has(SOL_SOCKET, libc::SO_REUSEADDR) || socket.has(SOL_SOCKET, libc::SO_REUSEPORT);
     if let Some((end, _)) = network.end(descriptor.inode) {

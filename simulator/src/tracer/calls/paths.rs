@@ -146,7 +146,7 @@ fn handle(call: &Call<'_>, path: &Path) -> Result<Descriptor, Errno> {
     // The path starts with a link such as `/proc/ID/cwd` or `/proc/ID/fd/N`, whose target is a path in the
     // container.
     let length = if path.iter().nth(3).is_some_and(|name| name == "fd") { 5 } else { 4 };
-    let mut inside = PathBuf::from_iter(path.iter().take(length)).read_link().map_err(|_| Errno::NOENT)?;
+    let mut inside = path.iter().take(length).collect::<PathBuf>().read_link().map_err(|_| Errno::NOENT)?;
     inside.extend(path.iter().skip(length));
     Descriptor::new(open_in_root(format!("/proc/{}/root", call.tid).as_ref(), &inside)?)
 }

@@ -141,7 +141,7 @@ fn epoll(
         let packed = |&epoll::Event { flags, data, .. }| {
             flags.bits().to_le_bytes().into_iter().chain(data.u64().to_le_bytes())
         };
-        call.memory.write(events, &Vec::from_iter(ready.iter().flat_map(packed)))?;
+        call.memory.write(events, &ready.iter().flat_map(packed).collect::<Vec<_>>())?;
         call.world.thread(call.tid).idle_calls = 0;
         return Ok(Disposition::Return(ready.len() as i64));
     }

@@ -134,7 +134,8 @@ fn real_text(path: &str) -> Result<String, Errno> {
 }
 
 fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
-    let (total_kb, free_kb) = (MEMORY_BYTES / 1024, FREE_MEMORY_BYTES / 1024);
+    let total_kb = MEMORY_BYTES / 1024;
+    let free_kb = FREE_MEMORY_BYTES / 1024;
     let uptime_ns = call.now_ns(ClockKind::Monotonic);
     match name {
         "meminfo" => call.note_faked(Measurement::FreeMemory),
@@ -151,7 +152,7 @@ fn of_machine(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
         "uptime" => format!("{0}.{1:02} {0}.{1:02}\n", uptime_ns / SECOND, ticks(uptime_ns) % 100),
         "stat" => {
             let times = format!("0 0 0 {} 0 0 0 0 0 0", ticks(uptime_ns));
-            let cpus = String::from_iter((0..call.world.processors).map(|cpu| format!("cpu{cpu} {times}\n")));
+            let cpus: String = (0..call.world.processors).map(|cpu| format!("cpu{cpu} {times}\n")).collect();
             format!(
                 "cpu  {times}\n{cpus}ctxt 0\nbtime {}\n",
                 (call.world.epoch_ns - first_uptime_ns(call.world.epoch_ns)) / SECOND
@@ -193,8 +194,8 @@ fn of_network(call: &mut Call<'_>, name: &str) -> Result<String, Errno> {
     sockets.sort_by_key(|&(_, own, peer)| (peer, own));
     for (number, (id, own, peer)) in sockets.into_iter().enumerate() {
         let program_address = |address| hexadecimal(call.world.network.sockets[&id].program_address(address));
-        let (own, other) =
-            (program_address(own), program_address(peer.unwrap_or(SocketAddrV4::new(0.into(), 0))));
+        let own = program_address(own);
+        let other = program_address(peer.unwrap_or(SocketAddrV4::new(0.into(), 0)));
         // Established, or listening.
         let state = if peer.is_some() { "01" } else { "0A" };
         let inode = call.files.inode(sockets_device, id);

@@ -43,7 +43,9 @@ pub fn getsid(call: &mut Call<'_>, tid: Tid) -> Outcome {
 
 /// Ends one thread.
 pub fn exit(call: &mut Call<'_>) -> Outcome {
-    let (world, tid, process) = (&mut *call.world, call.tid, call.process);
+    let world = &mut *call.world;
+    let tid = call.tid;
+    let process = call.process;
     let is_live = |other: &i32| *other != tid && !matches!(world.threads[other].state, State::Exited);
     let is_last = !world.threads_of(process).iter().any(is_live);
     sys::resume(tid, Until::Event, 0).doing("ending a thread")?;

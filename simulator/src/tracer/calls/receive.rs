@@ -45,7 +45,8 @@ pub fn recvfrom(
 }
 
 pub fn recvmsg(call: &mut Call<'_>, fd: Fd, pointer: Pointer<msghdr>, flags: i32) -> Outcome {
-    let (descriptor, message) = (call.descriptor(fd)?, call.memory.get(pointer)?);
+    let descriptor = call.descriptor(fd)?;
+    let message = call.memory.get(pointer)?;
     let buffers = call.memory.buffers(Pointer::new(message.msg_iov as Address), message.msg_iovlen as u64)?;
     let name = (message.msg_name as Address, pointer.field(offset_of!(msghdr, msg_namelen)));
     let control_length = pointer.field::<u64>(offset_of!(msghdr, msg_controllen));

@@ -127,7 +127,8 @@ pub fn sigtimedwait(
     timeout: Pointer<timespec>,
 ) -> Outcome {
     call.time_out_after(call.memory.timeout_ns(timeout)?);
-    let (wanted, signals) = (call.memory.get(wanted)?, call.signals()?);
+    let wanted = call.memory.get(wanted)?;
+    let signals = call.signals()?;
     if signals.pending & wanted != 0 {
         return call.execute_then(|call, signal| {
             if signal == i64::from(libc::SIGCHLD) {

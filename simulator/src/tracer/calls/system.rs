@@ -180,7 +180,7 @@ pub fn semtimedop(
     let original = call.memory.get_all(operations, count)?;
     let not_waiting =
         original.iter().map(|it| sembuf { sem_flg: it.sem_flg | NO_WAIT, ..*it }.as_bytes().to_vec());
-    call.memory.write(call.scratch(), &Vec::from_iter(not_waiting.flatten()))?;
+    call.memory.write(call.scratch(), &not_waiting.flatten().collect::<Vec<_>>())?;
     let result = call.execute_as(libc::SYS_semop, &[id as u64, call.scratch(), count.into()])?;
     if !is_error(result, Errno::AGAIN)
         || original.iter().any(|it| it.sem_flg & NO_WAIT != 0)

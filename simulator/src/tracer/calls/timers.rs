@@ -48,7 +48,8 @@ fn set_timer(
     old: Pointer<itimerspec>,
 ) -> Outcome {
     let new = call.memory.get(new)?;
-    let (interval_ns, value_ns) = (new.it_interval.to_ns()?, new.it_value.to_ns()?);
+    let interval_ns = new.it_interval.to_ns()?;
+    let value_ns = new.it_value.to_ns()?;
     write_setting(call, id, old)?;
     let deadline = if is_absolute {
         Deadline { clock_kind: timer.clock_kind, at_ns: value_ns }
@@ -85,7 +86,8 @@ pub fn setitimer(
     old: Pointer<itimerval>,
 ) -> Outcome {
     let new = call.memory.get(new)?;
-    let (interval_ns, value_ns) = (new.it_interval.to_ns()?, new.it_value.to_ns()?);
+    let interval_ns = new.it_interval.to_ns()?;
+    let value_ns = new.it_value.to_ns()?;
     getitimer(call, which, old)?;
     if which == libc::ITIMER_REAL {
         set_alarm(call, value_ns, interval_ns);

@@ -25,9 +25,8 @@ pub fn around(
         TrapAction::Reset => call.world.network.reset(socket, call.world.now_ns),
         TrapAction::Kill | TrapAction::Stop => {
             let signal = if trap.action == TrapAction::Kill { libc::SIGKILL } else { libc::SIGSTOP };
-            let node = Vec::from_iter(
-                call.world.processes.keys().copied().filter(|pid| descends_from(*pid, daemon)),
-            );
+            let node: Vec<_> =
+                call.world.processes.keys().copied().filter(|pid| descends_from(*pid, daemon)).collect();
             if let Disposition::Gone = signals::send(call, &node, None, signal)? {
                 return Ok(Disposition::Gone);
             }

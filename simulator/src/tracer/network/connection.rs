@@ -238,7 +238,8 @@ impl Connection {
         while let Some((at_ns, action)) = self.ends[side].next_action()
             && at_ns <= wire.now_ns
         {
-            let (is_cut, peer) = (self.is_cut(side, wire.links), self.ends[1 - side].state);
+            let is_cut = self.is_cut(side, wire.links);
+            let peer = self.ends[1 - side].state;
             let end = &mut self.ends[side];
             match action {
                 Action::GiveUp => end.abort(Errno::TIMEDOUT),
@@ -321,7 +322,8 @@ impl Connection {
 
     /// Delivers the first segment from one end, if it has arrived. Returns whether it did.
     fn deliver(&mut self, from: usize, wire: &mut Wire<'_>) -> bool {
-        let (link, now_ns) = (self.link(from), wire.now_ns);
+        let link = self.link(from);
+        let now_ns = wire.now_ns;
         let is_answered = !wire.links.is_cut(self.link(1 - from), false);
         let end = &mut self.ends[from];
         if end.is_held || end.outgoing.front().is_none_or(|(arrives_ns, _)| *arrives_ns > now_ns) {
@@ -338,7 +340,8 @@ impl Connection {
         let Some((_, segment)) = end.outgoing.pop_front() else { return false };
         self.ends[1 - from].timeouts.note_heard(now_ns);
         let rest = self.receive(1 - from, segment, wire);
-        let (end, is_delivered) = (&mut self.ends[from], rest.is_none());
+        let end = &mut self.ends[from];
+        let is_delivered = rest.is_none();
         if let Some(rest) = rest {
             end.outgoing.push_front((now_ns + RETRY_NS, rest));
         }

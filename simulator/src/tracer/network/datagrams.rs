@@ -128,7 +128,8 @@ pub fn next_arrival(file: BorrowedFd<'_>, peer: Option<SocketAddrV4>) -> Result<
         let sender = SocketAddrUnix::try_from(sender?).ok()?;
         let name = String::from_utf8_lossy(sender.abstract_name()?);
         let mut words = name.strip_prefix(SENDER)?.split(' ');
-        let (from, at_ns) = (words.next()?.parse().ok(), words.next()?.parse().ok()?);
+        let from = words.next()?.parse().ok();
+        let at_ns = words.next()?.parse().ok()?;
         Some(from.map(|from| Arrival { from, at_ns }))
     };
     while let Some(arrival) = peek() {

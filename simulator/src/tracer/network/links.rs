@@ -143,7 +143,8 @@ impl Links {
         *self.used.entry(link).or_default() += bytes as u64;
         let usual_us = self.usual_latency_us(link);
         let random = stream(&mut self.random, self.seed, link);
-        let (mut extra_us, mut copies) = (0_u64, 1);
+        let mut extra_us = 0_u64;
+        let mut copies = 1;
         for rule in self.rules.values_mut().filter(|rule| rule.covers(link)) {
             let before = (extra_us, copies);
             match rule.impairment {

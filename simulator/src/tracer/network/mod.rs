@@ -207,7 +207,8 @@ impl Network {
         now_ns: i64,
     ) -> Result<()> {
         let socket = self.sockets.get(&id).ok_or(Errno::NOTSOCK)?;
-        let (machine, ip) = (socket.machine, *address.ip());
+        let machine = socket.machine;
+        let ip = *address.ip();
         if socket.bound.is_some() || socket.end.is_some() {
             return Err(Errno::INVAL);
         }
@@ -278,7 +279,8 @@ impl Network {
         now_ns: i64,
     ) -> Result<()> {
         let socket = self.sockets.get(&id).ok_or(Errno::NOTSOCK)?;
-        let (machine, bound) = (socket.machine, socket.bound);
+        let machine = socket.machine;
+        let bound = socket.bound;
         let to =
             if to.ip().is_unspecified() { SocketAddrV4::new(Ipv4Addr::LOCALHOST, to.port()) } else { to };
         let server = self.machine_at(*to.ip(), machine).ok_or(Errno::NETUNREACH)?;
@@ -326,7 +328,8 @@ impl Network {
         due.extend(self.agenda.range(..=(now_ns, usize::MAX)).map(|&(_, index)| index));
         for index in due {
             let Entry { connection, machines, .. } = &mut self.connections[index];
-            let (machine, address) = (machines[SERVER], connection.ends[SERVER].address);
+            let machine = machines[SERVER];
+            let address = connection.ends[SERVER].address;
             let dial = || {
                 let ours = unix_socket(Protocol::Tcp)?;
                 net::bind(&ours, &name(&format!("{CALLER}{index}"))?)?;

@@ -122,7 +122,7 @@ struct Mapping<'a> {
 impl Mapping<'_> {
     /// Parses a line of proc_pid_maps(5), if it maps a file's code.
     fn of_code(line: &str) -> Option<Mapping<'_>> {
-        let [range, "r-xp", offset, device, inode, path] = Vec::from_iter(line.splitn(6, ' '))[..] else {
+        let [range, "r-xp", offset, device, inode, path] = line.splitn(6, ' ').collect::<Vec<_>>()[..] else {
             return None;
         };
         let number = |digits| u64::from_str_radix(digits, 16).ok();
@@ -232,7 +232,8 @@ fn start_of_go<'a>(file: &impl Object<'a>) -> Option<Address> {
 fn of_go(table: &[u8], text_start: Option<Address>) -> Option<Vec<Function>> {
     const VERSIONS: [u32; 2] = [0xffff_fff0, 0xffff_fff1];
     let header = |word: usize| u64::from_bytes(table.get(8 * word..)?);
-    let (count, text_start) = (header(1)?, header(3).filter(|&start| start != 0).or(text_start)?);
+    let count = header(1)?;
+    let text_start = header(3).filter(|&start| start != 0).or(text_start)?;
     if !VERSIONS.contains(&u32::from_bytes(table)?) {
         return None;
     }
@@ -242,10 +243,13 @@ fn of_go(table: &[u8], text_start: Option<Address>) -> Option<Vec<Function>> {
     let mut functions = Vec::new();
     for index in 0..count {
         // The records begin with pairs: where a function starts, and where its own record is.
-        let (start, record, end) = (field(8 * index)?, field(8 * index + 4)?, field(8 * index + 8)?);
+        let start = field(8 * index)?;
+        let record = field(8 * index + 4)?;
+        let end = field(8 * index + 8)?;
         let name = names.get(field(record + 4)? as usize..)?.split(|&byte| byte == 0).next()?;
         if is_of_go_user(name) {
-            let (address, bytes) = (text_start.checked_add(start)?, end.checked_sub(start)?);
+            let address = text_start.checked_add(start)?;
+            let bytes = end.checked_sub(start)?;
             functions.push(Function { name_hash: xxh3_64(name), address, bytes });
         }
     }

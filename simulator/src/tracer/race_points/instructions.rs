@@ -10,7 +10,7 @@ use crate::tracer::memory::Address;
 /// Returns nothing if the function may contain data, which a breakpoint would corrupt. Assembly that is
 /// written by hand sometimes does.
 pub fn that_may_race(code: &[u8], start: Address) -> Vec<Address> {
-    let all = Vec::from_iter(Decoder::with_ip(64, code, start, DecoderOptions::NONE));
+    let all: Vec<_> = Decoder::with_ip(64, code, start, DecoderOptions::NONE).into_iter().collect();
     let inside = start + 1..start + code.len() as u64;
     let is_suspect = |instruction: &Instruction| {
         let target = instruction.near_branch_target();

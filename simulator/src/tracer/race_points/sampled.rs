@@ -51,7 +51,7 @@ pub struct SampledPoints {
 
 impl SampledPoints {
     pub fn new(code: Code, mut random: CheapRng) -> SampledPoints {
-        let mut unsearched = Vec::from_iter(0..code.functions.len());
+        let mut unsearched: Vec<_> = (0..code.functions.len()).collect();
         unsearched.shuffle(&mut random);
         SampledPoints {
             code,

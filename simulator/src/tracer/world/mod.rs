@@ -582,7 +582,8 @@ impl World {
         if self.page.take_power_cut() {
             self.network.forget_connections(self.threads[&process].machine);
         }
-        let (mut dead, mut dying) = (BTreeSet::new(), Some(process));
+        let mut dead = BTreeSet::new();
+        let mut dying = Some(process);
         while let Some(process) = dying {
             // The end of the first thread is reported last.
             let Event::Ended(code) = self.next_event(process)? else {
@@ -629,7 +630,7 @@ impl World {
             let is_reachable = thread.process == process || matches!(key, FutexKey::Shared { .. });
             (is_reachable && Memory(tid).half_word(address) != Ok(value)).then_some(tid)
         };
-        for tid in Vec::from_iter(self.threads.iter().filter_map(has_changed)) {
+        for tid in self.threads.iter().filter_map(has_changed).collect::<Vec<_>>() {
             self.wake_from_futex(tid);
         }
     }

@@ -112,7 +112,8 @@ impl Disk {
                     return Err(format!("bytes {offset}.. do not follow the {} before", self.partial.len()));
                 }
                 self.partial.extend_from_slice(&data);
-                let (index, end) = (snapshot.index(), self.partial.len() as u64);
+                let index = snapshot.index();
+                let end = self.partial.len() as u64;
                 Ok(Some(if end < snapshot.length_bytes {
                     Input::SnapshotChunkWritten { index, end }
                 } else {

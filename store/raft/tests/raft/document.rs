@@ -59,7 +59,8 @@ fn is_test(code: &BTreeMap<String, String>, tests: &BTreeMap<String, String>, na
 #[test]
 fn paper_md_references_exist() {
     let root = env!("CARGO_MANIFEST_DIR");
-    let (code, tests) = (sources(&format!("{root}/src"), ""), sources(&format!("{root}/tests"), ""));
+    let code = sources(&format!("{root}/src"), "");
+    let tests = sources(&format!("{root}/tests"), "");
     let rows = include_str!("../../PAPER.md").lines().filter(|line| line.starts_with("| "));
     let mut rules = 0;
     for row in rows {

@@ -251,7 +251,8 @@ fn withheld_messages_are_limited_to_one_per_kind_and_recipient() {
     let mut node = start(config(1, 5), Vec::new(), 0).expect("a valid configuration");
     for _ in 0..1000 {
         for from in 2..=5 {
-            let (last_index, last_term) = (LogIndex(0), Term(0));
+            let last_index = LogIndex(0);
+            let last_term = Term(0);
             step(
                 &mut node,
                 message(from, 9, MessageBody::Vote { last_index, last_term, is_transfer: false }),
@@ -309,7 +310,9 @@ fn driver_that_reports_unissued_work_halts_the_node() {
 const HUGE_TERM: u64 = (1 << 62) - 1;
 
 fn heartbeat(from: u64, term: u64) -> Input {
-    let (prev_index, prev_term, commit) = (LogIndex(0), Term(0), LogIndex(0));
+    let prev_index = LogIndex(0);
+    let prev_term = Term(0);
+    let commit = LogIndex(0);
     message(from, term, MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 })
 }
 

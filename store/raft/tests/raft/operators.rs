@@ -61,7 +61,8 @@ impl Simulation {
             let count = rng.random_range(0..=list.len().min(2));
             list.choose_multiple(rng, count).copied().collect::<Vec<_>>()
         };
-        let (promote, departing) = (random_subset(&membership.learners), random_subset(&membership.voters));
+        let promote = random_subset(&membership.learners);
+        let departing = random_subset(&membership.voters);
         let any_member = membership.members().choose(rng).copied().unwrap_or(NodeId(1));
         let learner = membership.learners.choose(rng).copied();
         let has_spare_node = membership.last_id.0 < self.cluster.servers.len() as u64;

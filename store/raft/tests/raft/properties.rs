@@ -177,7 +177,8 @@ fn a_schedule_is_a_function_of_its_seed_down_to_every_effect() {
             let outcome = simulation.run().map_err(|violation| violation.to_string());
             (outcome, simulation.cluster.trace)
         };
-        let (first, second) = (trace(), trace());
+        let first = trace();
+        let second = trace();
         lines += first.1.as_ref().map_or(0, Vec::len);
         assert_eq!(first, second, "seed {seed}");
     }

@@ -85,7 +85,9 @@ pub fn batch(batch: &PersistBatch) -> String {
     let mut parts = Vec::new();
     parts.extend(batch.reset_after.map(|index| format!("reset after {index}")));
     parts.extend(batch.truncate_from.map(|from| format!("drop from {from}")));
-    parts.extend((!batch.entries.is_empty()).then(|| format!("append {}", entries(&batch.entries))));
+    if !batch.entries.is_empty() {
+        parts.push(format!("append {}", entries(&batch.entries)));
+    }
     parts.extend(batch.hard_state.as_ref().map(hard_state));
     format!("#{}: {}", batch.sequence, parts.join("; "))
 }

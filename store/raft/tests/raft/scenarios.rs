@@ -259,10 +259,13 @@ impl Script {
             }
             "partition" => {
                 let one_way = case.take_flag("one-way")?;
-                let (a, b): (Vec<u64>, Vec<u64>) = (case.take_args("a")?, case.take_args("b")?);
+                let a: Vec<u64> = case.take_args("a")?;
+                let b: Vec<u64> = case.take_args("b")?;
                 for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (NodeId(*x), NodeId(*y)))) {
                     self.cut.push((x, y));
-                    self.cut.extend((!one_way).then_some((y, x)));
+                    if !one_way {
+                        self.cut.push((y, x));
+                    }
                 }
                 Ok(Ok(()))
             }
@@ -473,9 +476,15 @@ fn take_read_mode(case: &mut TestCase) -> Result<ReadMode, DataDrivenError> {
 fn parse_change(case: &mut TestCase) -> Result<Change, DataDrivenError> {
     let joint = case.take_flag("joint")?;
     let mut take = |name| case.try_take_args::<u64>(name);
-    let (add, promote, remove, demote) = (take("add")?, take("promote")?, take("remove")?, take("demote")?);
+    let add = take("add")?;
+    let promote = take("promote")?;
+    let remove = take("remove")?;
+    let demote = take("demote")?;
     let ids = |list: Option<Vec<u64>>| list.into_iter().flatten().map(NodeId).collect::<Vec<_>>();
-    let (add, promote, remove, demote) = (ids(add), ids(promote), ids(remove), ids(demote));
+    let add = ids(add);
+    let promote = ids(promote);
+    let remove = ids(remove);
+    let demote = ids(demote);
     match (&add[..], &promote[..], &remove[..]) {
         _ if joint => Ok(Change::Joint { promote, remove, demote }),
         ([id], [], []) => Ok(Change::AddLearner { id: *id, address: format!("host-{id}") }),

@@ -247,7 +247,8 @@ impl Simulation {
         } else {
             self.cluster.network.remove(position)
         };
-        let (from, to) = (Cluster::position(message.from), Cluster::position(message.to));
+        let from = Cluster::position(message.from);
+        let to = Cluster::position(message.to);
         let is_lost = self.cut[from][to] || self.rng.random_bool(self.loss);
         if is_lost {
             self.cluster.oracle.count("messages lost");

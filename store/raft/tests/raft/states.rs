@@ -58,7 +58,8 @@ fn every_input_that_changes_something_changes_the_fingerprint() {
 
 #[test]
 fn fingerprint_is_independent_of_the_clock_origin() {
-    let (mut early, mut late) = (new(0), new(1_000_000));
+    let mut early = new(0);
+    let mut late = new(1_000_000);
     for (early_input, late_input) in inputs(0).into_iter().zip(inputs(1_000_000)) {
         early.step(early_input, &mut Vec::new());
         late.step(late_input, &mut Vec::new());

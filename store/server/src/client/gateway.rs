@@ -60,7 +60,8 @@ impl GatewayClient {
         snapshot: Timestamp,
         deadline: Instant,
     ) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let (mut rows, mut next) = (Vec::new(), Some(range.start));
+        let mut rows = Vec::new();
+        let mut next = Some(range.start);
         while let Some(start) = next {
             let send = |mut gateway: Connection, timeout_ms| {
                 let range = KeyRange { start: start.clone(), end: range.end.clone() };

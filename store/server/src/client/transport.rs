@@ -214,7 +214,8 @@ impl StoreClient {
     }
 
     async fn attempt(&mut self, attempt: Attempt) -> Event {
-        let (request, timeout) = (attempt.request, Duration::from_millis(attempt.timeout_ms));
+        let request = attempt.request;
+        let timeout = Duration::from_millis(attempt.timeout_ms);
         let exchanged = tokio::time::timeout(timeout, self.exchange(attempt)).await;
         let timed_out = |_| Reply::failed(AttemptError::Timeout, "no answer in time");
         let mut reply = exchanged.unwrap_or_else(timed_out);

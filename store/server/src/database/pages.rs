@@ -226,7 +226,8 @@ impl Pages {
     }
 
     fn note_sync(&self) -> Result<(), StorageError> {
-        let (mut writing, mut manifest) = (lock(&self.writing), lock(&self.manifest));
+        let mut writing = lock(&self.writing);
+        let mut manifest = lock(&self.manifest);
         writing.owes_commit |= manifest.header != writing.header;
         manifest.header.clone_from(&writing.header);
         Ok(())

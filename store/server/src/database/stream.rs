@@ -76,9 +76,11 @@ impl Cursor {
         if offset < self.offset {
             *self = Cursor::default();
         }
-        let (mut bytes, mut start) = (Vec::new(), self.offset);
+        let mut bytes = Vec::new();
+        let mut start = self.offset;
         for (key, value) in checkpoint.range(&self.key, &[u8::MAX]) {
-            let (key, value) = (key.value(), value.value());
+            let key = key.value();
+            let value = value.value();
             let end = start + row_bytes(key, value);
             if (start..end).contains(&offset) {
                 *self = Cursor { key: key.to_vec(), offset: start };

@@ -180,7 +180,8 @@ mod tests {
         disk.truncate("b", 7).unwrap();
         disk.append("b", b"!").unwrap();
         assert_eq!(disk.read("b").unwrap(), b"hello w!");
-        let (pages, mut part) = (disk.open_pages("b").unwrap(), [0; 3]);
+        let pages = disk.open_pages("b").unwrap();
+        let mut part = [0; 3];
         pages.read_at(4, &mut part).unwrap();
         assert_eq!(&part, b"o w");
         assert_eq!(pages.read_at(6, &mut part).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);

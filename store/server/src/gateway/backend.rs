@@ -51,7 +51,8 @@ impl Backend {
 }
 
 fn session(options: &GatewayOptions, shard: usize) -> Result<StoreClient, AddressError> {
-    let (attempt_timeout_ms, security) = (options.attempt_timeout_ms, options.security.clone());
+    let attempt_timeout_ms = options.attempt_timeout_ms;
+    let security = options.security.clone();
     let client = ClientOptions { attempt_timeout_ms, security, ..ClientOptions::default() };
     StoreClient::connect(options.shards[shard].clone(), 0, client)
 }
@@ -64,7 +65,8 @@ async fn fetch_timestamps(
     mut queue: mpsc::UnboundedReceiver<Waiter>,
     timeout: Duration,
 ) {
-    let (mut batch, mut failures) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut failures = 0;
     while !batch.is_empty() || queue.recv_many(&mut batch, 1).await > 0 {
         let room = MAX_BATCH as usize - batch.len();
         batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));

@@ -116,7 +116,8 @@ impl gateway_server::Gateway for Gateway {
     }
 
     async fn commit(&self, request: Request<CommitRequest>) -> Answer<Timestamp> {
-        let (gateway, CommitRequest { snapshot, writes, timeout_ms }) = (self.clone(), request.into_inner());
+        let gateway = self.clone();
+        let CommitRequest { snapshot, writes, timeout_ms } = request.into_inner();
         // Run the commit in its own task. Otherwise a client that disconnects would cancel it halfway, and leave its locks behind.
         let commit =
             tokio::spawn(async move { gateway.coordinator(timeout_ms).commit(snapshot, writes).await });

@@ -340,7 +340,8 @@ impl Keys {
 
     /// Sweeps the next revision and returns its number of changes.
     fn sweep_revision(&mut self) -> usize {
-        let (before, revision) = (self.at.swept, self.at.swept.next());
+        let before = self.at.swept;
+        let revision = self.at.swept.next();
         let keys = self.changed_by(revision);
         self.changes.remove(&revision);
         self.at.swept = revision;

@@ -91,7 +91,8 @@ impl Machine {
             Query::Range { range, revision } => scan(range, revision, |whole| whole),
             Query::Keys { range, revision } => scan(range, revision, Version::without_value),
         };
-        let (revision, compacted) = (keys.revision(), keys.compacted());
+        let revision = keys.revision();
+        let compacted = keys.compacted();
         Reading { applied: self.state.applied, revision, compacted, found }
     }
 
@@ -119,7 +120,8 @@ impl Machine {
         }
         let mut batch =
             ChangeBatch { revisions: Vec::new(), through: Revision(from.0.saturating_sub(1).max(1)) };
-        let (mut bytes, mut scanned_bytes) = (0, 0);
+        let mut bytes = 0;
+        let mut scanned_bytes = 0;
         for (revision, all) in keys.changed_from(from).take(max_revisions) {
             let changed = keys.changes_of(revision, all.iter().filter(|key| range.contains(key)));
             for change in &changed.changes {
@@ -143,7 +145,8 @@ impl Machine {
     /// Adds the previous records to a batch, and ends it after the revision at which they exceed `max_bytes`. Those of one revision may
     /// be as large as the store, so no more are added once their values exceed [`MAX_PREVIOUS_BYTES`].
     pub fn add_previous(&self, batch: &mut ChangeBatch, max_bytes: usize) {
-        let (keys, mut bytes) = (&self.state.keys, 0);
+        let keys = &self.state.keys;
+        let mut bytes = 0;
         for RevisionChanges { revision, changes } in &mut batch.revisions {
             for change in changes {
                 if *revision > keys.compacted() && bytes <= MAX_PREVIOUS_BYTES {

@@ -55,7 +55,8 @@ impl Machine {
         options: MachineOptions,
         defects: Defects,
     ) -> Result<Machine, StorageError> {
-        let (mut machine, mut heads) = (Machine::new(options, defects), HeadTable::default());
+        let mut machine = Machine::new(options, defects);
+        let mut heads = HeadTable::default();
         machine.end_checkpoint(checkpoint);
         heads.untyped().1.rebase(checkpoint);
         catch_failure(|| {
@@ -82,7 +83,8 @@ impl Machine {
 
     /// Returns a copy of the current state in O(1), by structural sharing.
     pub fn snapshot(&self) -> MachineSnapshot {
-        let (mut state, mut heads) = (self.state.clone(), HeadTable::default());
+        let mut state = self.state.clone();
+        let mut heads = HeadTable::default();
         let head = Head {
             digest: self.digests.last(),
             time_ms: state.time_ms,

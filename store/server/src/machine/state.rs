@@ -242,7 +242,8 @@ impl State {
             self.leases.reattach(Attached::Lock, &name, Some(id), None);
             self.locks.remove(&name);
         }
-        let (mut writes, mut bytes) = (Writes::new(), 0);
+        let mut writes = Writes::new();
+        let mut bytes = 0;
         for key in self.leases.names(Attached::Key, id) {
             let key_bytes = transaction::write_bytes(key.len(), 0);
             if bytes + key_bytes > config.options.max_transaction_bytes {

@@ -166,7 +166,8 @@ impl<'a> Overlay<'a> {
 
     /// Returns the keys in a range that the transaction has written, and charges them to its work.
     fn own_keys(&mut self, query: &RangeQuery) -> Result<Vec<Bytes>, StepProblem> {
-        let keys = Vec::from_iter(self.writes.range::<Bytes, _>(query.bounds()).map(|(key, _)| key.clone()));
+        let keys: Vec<_> =
+            self.writes.range::<Bytes, _>(query.bounds()).map(|(key, _)| key.clone()).collect();
         self.remaining_scans =
             self.remaining_scans.checked_sub(keys.len()).ok_or(StepProblem::TooMuchWork)?;
         Ok(keys)

@@ -79,7 +79,8 @@ pub struct Coordinator<'a, C> {
 impl<C: Cluster> Coordinator<'_, C> {
     /// Reads a page of `range` at `snapshot`, shard by shard.
     pub async fn read(&self, range: KeyRange, snapshot: Timestamp) -> Result<Page, Error> {
-        let (mut rows, mut next) = (Vec::new(), Some(range.start.clone()));
+        let mut rows = Vec::new();
+        let mut next = Some(range.start.clone());
         while let Some(start) =
             next.take_if(|_| rows.iter().map(Page::row_bytes).sum::<usize>() < Page::FULL_BYTES)
         {
@@ -95,7 +96,8 @@ impl<C: Cluster> Coordinator<'_, C> {
 
     /// Reads a page from one shard. First resolves, or waits for, every lock whose transaction might commit below the snapshot.
     async fn scan(&self, shard: usize, range: KeyRange, snapshot: Timestamp) -> Result<Page, Error> {
-        let (mut now, mut waits) = (snapshot, 0);
+        let mut now = snapshot;
+        let mut waits = 0;
         loop {
             let lock = match self.cluster.read(shard, Query::Scan { range: range.clone(), snapshot }).await? {
                 Reply::Page(page) => return Ok(page),
@@ -127,7 +129,8 @@ impl<C: Cluster> Coordinator<'_, C> {
 
         let decide = async {
             let prewrite = |(shard, writes): (&usize, &Vec<Write>)| {
-                let (primary, writes) = (primary.clone(), writes.clone());
+                let primary = primary.clone();
+                let writes = writes.clone();
                 self.prewrite(*shard, Command::Prewrite { txn, snapshot, primary, writes }, txn)
             };
             let prewrites: Vec<_> = by_shard.iter().map(prewrite).collect();
@@ -196,7 +199,9 @@ impl<C: Cluster> Coordinator<'_, C> {
         if is_expired {
             info!(event = "lock_expired", txn = txn.0, primary = ?status, "resolving an expired lock");
         }
-        let (shard, is_primary, keys) = (self.settings.shard_of(&key), key == primary, vec![key]);
+        let shard = self.settings.shard_of(&key);
+        let is_primary = key == primary;
+        let keys = vec![key];
         let command = match status {
             Status::Pending => return Ok(false),
             Status::Forgotten => return Ok(true),

@@ -274,7 +274,8 @@ impl Shard {
         let key_from =
             |from: Bytes| self.versions.range(&(from, Timestamp(0)), None).next().map(|((key, _), _)| key);
         let keys = std::iter::successors(key_from(range.start.clone()), |key| key_from(successor(key)));
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for key in keys.take_while(|key| range.contains(key)) {
             if bytes >= Page::FULL_BYTES {
                 return Page { rows, next: Some(key) };
@@ -342,7 +343,7 @@ fn remove_below<const ID: u8>(
     limit: Timestamp,
 ) -> Vec<(Timestamp, Bytes)> {
     let oldest = set.iter().map(|(item, ())| item).take_while(|(at, _)| *at < limit);
-    let removed = Vec::from_iter(oldest.take(MAX_COLLECTED));
+    let removed: Vec<_> = oldest.take(MAX_COLLECTED).collect();
     removed.iter().for_each(|item| set.remove(item));
     removed
 }

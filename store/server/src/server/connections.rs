@@ -111,7 +111,8 @@ impl Connections {
             }
         };
         let id = self.clock.fetch_add(1, Ordering::Relaxed);
-        let (class, clock) = (AtomicU8::new(Class::Anonymous as u8), Arc::clone(&self.clock));
+        let class = AtomicU8::new(Class::Anonymous as u8);
+        let clock = Arc::clone(&self.clock);
         let (keep_open, evicted) = oneshot::channel();
         let keep_open = Mutex::new(Some(keep_open));
         let usage = Arc::new(Usage { class, last_used: AtomicU64::new(id), clock, keep_open });

@@ -117,7 +117,8 @@ impl Feed {
     async fn read_batch(&mut self, id: WatchId) -> Option<Result<ChangeBatch, Revision>> {
         let Watched { next, wants_previous, .. } = self.watches[&id];
         loop {
-            let (range, memory) = (self.watches[&id].range.clone(), self.node.reply_memory().clone());
+            let range = self.watches[&id].range.clone();
+            let memory = self.node.reply_memory().clone();
             let read = self.node.inspect_state(move |state| {
                 let mut changes = state.machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES);
                 if wants_previous && let Ok(batch) = &mut changes {

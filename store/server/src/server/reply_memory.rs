@@ -61,7 +61,8 @@ impl Reservation {
         if self.bytes > SMALL_BYTES {
             let (timer, mut released) = oneshot::channel();
             self.timer = Some(timer);
-            let (memory, connection) = (self.memory.clone(), Arc::clone(connection));
+            let memory = self.memory.clone();
+            let connection = Arc::clone(connection);
             tokio::spawn(async move {
                 let refusals = memory.0.refusals.load(Ordering::Relaxed);
                 while tokio::time::timeout(PATIENCE, &mut released).await.is_err() {
@@ -166,7 +167,8 @@ impl Service<Request<Body>> for CountReplies {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let (memory, connection) = (self.memory.clone(), Usage::of(request.extensions()));
+        let memory = self.memory.clone();
+        let connection = Usage::of(request.extensions());
         let response = self.routes.call(request);
         Box::pin(async move { Ok(response.await?.map(|body| memory.hold_until_sent(body, connection))) })
     }

@@ -113,7 +113,8 @@ impl Index {
     fn wake(&mut self, keys: &BTreeSet<Bytes>, revision: Revision) {
         let prefixes =
             keys.iter().flat_map(|key| self.lengths.range(..=key.len()).map(|&length| &key[..length]));
-        for prefix in BTreeSet::from_iter(prefixes.filter(|prefix| self.by_prefix.contains_key(*prefix))) {
+        for prefix in prefixes.filter(|prefix| self.by_prefix.contains_key(*prefix)).collect::<BTreeSet<_>>()
+        {
             let Some(sleepers) = self.by_prefix.get_mut(prefix) else { continue };
             sleepers.retain(|&(_, id), sleeper| {
                 let is_woken = keys

@@ -77,7 +77,8 @@ pub fn restore(source: impl Read, store: &mut SnapshotStore, membership: Members
     let [MAGIC, applied, state_bytes] = header else {
         return Err(io::Error::other("it is not a backup of labrys-store"));
     };
-    let (applied, state_bytes) = (LogIndex(u64::from_le_bytes(applied)), u64::from_le_bytes(state_bytes));
+    let applied = LogIndex(u64::from_le_bytes(applied));
+    let state_bytes = u64::from_le_bytes(state_bytes);
     let mut writer = store.new_database().map_err(io::Error::other)?;
     for start in (0..state_bytes).step_by(CHUNK_BYTES as usize) {
         let mut chunk = vec![0; (state_bytes - start).min(CHUNK_BYTES) as usize];
@@ -85,7 +86,8 @@ pub fn restore(source: impl Read, store: &mut SnapshotStore, membership: Members
         writer.import(&chunk).map_err(io::Error::other)?;
     }
     io::copy(&mut (&mut source).take(padding_bytes(state_bytes)), &mut io::sink())?;
-    let (checksum, mut rest) = (source.crc32c(), Vec::new());
+    let checksum = source.crc32c();
+    let mut rest = Vec::new();
     source.take(5).read_to_end(&mut rest)?;
     if rest != checksum.to_le_bytes() {
         return Err(io::Error::other("its checksum is wrong"));

@@ -180,7 +180,8 @@ impl SnapshotStore {
             self.databases.iter().find(|(_, database)| database.strong_count() == 0)
         {
             self.databases.remove(&number);
-            let (mut disk, name) = (lock(&self.disk), database_name(number));
+            let mut disk = lock(&self.disk);
+            let name = database_name(number);
             let failed = |source| StorageError::of("remove", &name, source);
             // A manifest without its pages would look like damage.
             disk.remove(&Database::manifest_name(&name)).map_err(failed)?;

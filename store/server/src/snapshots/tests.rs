@@ -83,7 +83,8 @@ impl Node {
 
 /// Returns the index at which a node restarts, after comparing all its rows with those of a machine that has no disk.
 fn recovered(disk: &SimulatedDisk) -> Result<u64, StorageError> {
-    let (node, mut bytes) = (Node::on(disk, Defects::NONE)?, Vec::new());
+    let node = Node::on(disk, Defects::NONE)?;
+    let mut bytes = Vec::new();
     node.machine
         .snapshot()
         .write_to(&mut bytes)
@@ -96,8 +97,10 @@ fn recovered(disk: &SimulatedDisk) -> Result<u64, StorageError> {
 
 #[test]
 fn taking_and_receiving_are_atomic_at_every_crash_point() {
-    let (mut rng, mut leader) = (Seed(1).rng(), Node::after(&[], Defects::NONE));
-    let (snapshot, bytes) = (leader.take(20).unwrap(), stream(&leader.machine));
+    let mut rng = Seed(1).rng();
+    let mut leader = Node::after(&[], Defects::NONE);
+    let snapshot = leader.take(20).unwrap();
+    let bytes = stream(&leader.machine);
     for (before, receives) in [(&[][..], false), (&[2, 4, 6, 9], false), (&[2, 9], true)] {
         for operations in 0.. {
             let mut node = Node::after(before, Defects::NONE);
@@ -180,8 +183,10 @@ fn no_damage_to_any_page_or_to_the_manifest_is_served() {
 
 #[test]
 fn a_snapshot_is_sent_in_any_chunks_while_later_ones_are_taken() {
-    let (mut leader, mut follower) = (Node::after(&[4], Defects::NONE), Node::after(&[2], Defects::NONE));
-    let (snapshot, bytes) = (leader.take(9).unwrap(), stream(&leader.machine));
+    let mut leader = Node::after(&[4], Defects::NONE);
+    let mut follower = Node::after(&[2], Defects::NONE);
+    let snapshot = leader.take(9).unwrap();
+    let bytes = stream(&leader.machine);
     assert_eq!(snapshot.length_bytes, bytes.len() as u64);
     assert!(leader.store.read(NodeId(2), LogIndex(4), 0, 1).unwrap().is_none());
     for (number, expected) in (0..).zip(bytes.chunks(333)) {
@@ -201,8 +206,10 @@ fn a_snapshot_is_sent_in_any_chunks_while_later_ones_are_taken() {
 
 #[test]
 fn a_damaged_snapshot_is_refused_and_its_files_are_removed() {
-    let (mut leader, mut follower) = (Node::after(&[], Defects::NONE), Node::after(&[], Defects::NONE));
-    let (snapshot, bytes) = (leader.take(1).unwrap(), stream(&leader.machine));
+    let mut leader = Node::after(&[], Defects::NONE);
+    let mut follower = Node::after(&[], Defects::NONE);
+    let snapshot = leader.take(1).unwrap();
+    let bytes = stream(&leader.machine);
     for position in (0..bytes.len()).step_by(7) {
         let mut damaged = bytes.clone();
         damaged[position] ^= 1;
@@ -230,7 +237,9 @@ fn any_damage_to_a_backup_and_any_truncation_is_noticed() {
 
 #[test]
 fn a_long_series_of_crashes_loses_no_checkpoint_and_leaks_no_pages() {
-    let (disk, mut rng, mut durable) = (SimulatedDisk::new(), Seed(2).rng(), 0);
+    let disk = SimulatedDisk::new();
+    let mut rng = Seed(2).rng();
+    let mut durable = 0;
     for _ in 0..120 {
         let mut node = Node::on(&disk, Defects::NONE).unwrap();
         node.disk.sync_directory().unwrap();

@@ -68,7 +68,8 @@ fn wrong_flags_print_one_line_and_exit_with_code_2() {
 
 #[test]
 fn invalid_timing_exits_with_code_2() {
-    let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+    let directory = tempfile::tempdir().unwrap();
+    let address = free_address();
     let data_dir = directory.path().display().to_string();
     let peers = format!("1={address}");
     let arguments = ["--id", "1", "--peers", &peers, "--data-dir", &data_dir, "--election-timeout-ms", "0"];
@@ -150,7 +151,8 @@ fn a_damaged_log_exits_with_code_5_and_names_file_and_offset() {
 fn a_full_disk_exits_with_code_6_and_loses_nothing_acknowledged() {
     const NAMESPACE: [&str; 3] = ["unshare", "-rmpf", "--kill-child"];
     let directory = tempfile::tempdir().unwrap();
-    let (disk, copy) = (directory.path().join("disk"), directory.path().join("copy"));
+    let disk = directory.path().join("disk");
+    let copy = directory.path().join("copy");
     fs::create_dir_all(&disk).unwrap();
     fs::create_dir_all(&copy).unwrap();
     let mount = format!("mount -t tmpfs -o size=256k none {disk:?}");

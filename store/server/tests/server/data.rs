@@ -91,7 +91,8 @@ fn watch_sees_every_change_once_in_order_across_disconnects_and_crashes() {
         let mut seen = Vec::new();
         for round in 0..3u64 {
             for number in 0..20u64 {
-                let (key, value) = (format!("w/{}", number % 3), format!("{round}-{number}"));
+                let key = format!("w/{}", number % 3);
+                let value = format!("{round}-{number}");
                 let steps = vec![put(&key, &value), put("other", "not watched"), put("w/all", &value)];
                 let revision = transact(&mut client, steps).await;
                 let changes = vec![(bytes(&key), Some(bytes(&value))), (bytes("w/all"), Some(bytes(&value)))];
@@ -186,7 +187,8 @@ fn revisions_of_the_maximum_size_reach_a_watch() {
     block_on(async {
         let cluster = Cluster::start(1);
         let mut client = cluster.client(0);
-        let (value_bytes, counted) = (1024 * 1024, 1 + 64);
+        let value_bytes = 1024 * 1024;
+        let counted = 1 + 64;
         let rest = MAX_TRANSACTION_BYTES - 3 * (value_bytes + counted) - counted;
         let keys = [("a", value_bytes), ("b", value_bytes), ("c", value_bytes), ("d", rest)];
         for (key, bytes) in keys {
@@ -228,7 +230,8 @@ fn proxy(to: String) -> (String, Arc<AtomicBool>) {
         while let Ok((near, _)) = listener.accept() {
             let far = TcpStream::connect(&to).unwrap();
             for (from, to) in [(&near, &far), (&far, &near)] {
-                let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                let mut from = from.try_clone().unwrap();
+                let mut to = to.try_clone().unwrap();
                 let drops_traffic = Arc::clone(&drops_traffic);
                 std::thread::spawn(move || {
                     let mut buffer = [0; 4096];

@@ -48,7 +48,8 @@ fn node(address: &str, data_dir: &Path) -> Node {
 #[test]
 fn a_pause_before_a_sync_holds_writes_back_until_it_is_cleared() {
     block_on(async {
-        let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+        let directory = tempfile::tempdir().unwrap();
+        let address = free_address();
         let _node = node(&address, directory.path());
         client(&address).put("x", "1", TIMEOUT).await.unwrap();
         let passes = status_of(&address, Point::BeforeWalSync).await.passes;
@@ -73,7 +74,8 @@ fn a_pause_before_a_sync_holds_writes_back_until_it_is_cleared() {
 #[test]
 fn a_node_exits_at_its_failpoint_and_keeps_acknowledged_writes() {
     block_on(async {
-        let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+        let directory = tempfile::tempdir().unwrap();
+        let address = free_address();
         let points = [
             Point::BeforeIntake,
             Point::BeforeStep,

@@ -45,7 +45,9 @@ fn a_node_with_1024_file_descriptors_survives_1030_idle_connections() {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
     let directory = tempfile::tempdir().unwrap();
-    let (first, second, metrics) = (free_address(), free_address(), free_address());
+    let first = free_address();
+    let second = free_address();
+    let metrics = free_address();
     let start = |id, more: &[String]| start(directory.path(), [&first, &second], id, more);
     let write_and_snapshot = |value: &'static str| {
         block_on(async {
@@ -75,7 +77,9 @@ fn a_cluster_survives_huge_terms_from_a_non_member() {
     let addresses = [free_address(), free_address()];
     let addresses = addresses.each_ref();
     let _nodes = [1, 2].map(|id| start(directory.path(), addresses, id, &[]));
-    let (prev_index, prev_term, commit) = (LogIndex(0), Term(0), LogIndex(0));
+    let prev_index = LogIndex(0);
+    let prev_term = Term(0);
+    let commit = LogIndex(0);
     let bodies = [
         MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 },
         MessageBody::Vote { last_index: prev_index, last_term: prev_term, is_transfer: true },

@@ -7,7 +7,8 @@ use crate::common::{TIMEOUT, block_on, client};
 
 fn arguments(id: u64, peers: &[(u64, &str)], data_dir: &Path, more: &[&str]) -> Vec<String> {
     let peers: Vec<String> = peers.iter().map(|(id, address)| format!("{id}={address}")).collect();
-    let (id, data_dir) = (id.to_string(), data_dir.display().to_string());
+    let id = id.to_string();
+    let data_dir = data_dir.display().to_string();
     let flags = ["--id", &id, "--peers", &peers.join(","), "--data-dir", &data_dir];
     flags.iter().chain(more).map(|word| (*word).to_owned()).collect()
 }
@@ -28,7 +29,9 @@ fn refused_start(mut node: Node) -> String {
 fn changed_peers_are_refused_until_the_log_has_a_configuration() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path();
-    let (one, two, three) = (free_address(), free_address(), free_address());
+    let one = free_address();
+    let two = free_address();
+    let three = free_address();
     let all = [(1, one.as_str()), (2, two.as_str()), (3, three.as_str())];
     start(1, &all, data_dir, &[]).event("listening");
     for (peers, more) in [(&all[..1], &[][..]), (&all[..2], &[]), (&all[..], &["--join"])] {

@@ -43,7 +43,8 @@ fn a_node_with_a_gigabyte_restarts_serves_and_catches_up_a_follower_in_256_megab
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let addresses = [(); 3].map(|()| free_address());
     let start = |id: usize| {
-        let ([one, two, three], data) = (&addresses, directory.path().join(id.to_string()));
+        let [one, two, three] = &addresses;
+        let data = directory.path().join(id.to_string());
         let flags = [
             format!("--id={id}"),
             format!("--peers=1={one},2={two},3={three}"),
@@ -85,7 +86,8 @@ fn a_node_with_a_gigabyte_restarts_serves_and_catches_up_a_follower_in_256_megab
 
 #[test]
 fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
-    let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+    let directory = tempfile::tempdir().unwrap();
+    let address = free_address();
     let get = RangeRequest { key: "large".into(), ..RangeRequest::default() };
     let step = RequestOp { range: Some(get.clone()), ..RequestOp::default() };
     let txn = TxnRequest { success: vec![step.encode_to_vec().into()], ..TxnRequest::default() };
@@ -98,8 +100,10 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
         let stalled = KVClient::new(channel);
         let mut calls = tokio::task::JoinSet::new();
         for _ in 0..256 {
-            let (mut reader, mut writer, get, txn) =
-                (stalled.clone(), stalled.clone(), get.clone(), txn.clone());
+            let mut reader = stalled.clone();
+            let mut writer = stalled.clone();
+            let get = get.clone();
+            let txn = txn.clone();
             calls
                 .spawn(async move { (reader.range(get).await.unwrap_err().code(), Code::ResourceExhausted) });
             calls.spawn(async move { (writer.txn(txn).await.unwrap_err().code(), Code::Unavailable) });
@@ -118,7 +122,8 @@ fn a_client_that_takes_no_replies_cannot_fill_the_memory() {
 
 #[test]
 fn watchers_that_take_no_events_only_delay_another() {
-    let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+    let directory = tempfile::tempdir().unwrap();
+    let address = free_address();
     let create =
         WatchCreateRequest { key: "large".into(), start_revision: 1, ..WatchCreateRequest::default() };
     let watch = async |channel: Channel| {
@@ -153,7 +158,8 @@ fn flip_a_bit_of(text: &str, file: &Path) {
 
 #[test]
 fn a_node_exits_when_it_reads_a_damaged_value_or_has_lost_its_log() {
-    let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+    let directory = tempfile::tempdir().unwrap();
+    let address = free_address();
     let start = || Node::start(&single_node_arguments(&address, directory.path()), false);
     let ctl = |words: &[&str]| {
         crate::common::process::run(&[&["ctl", "--endpoints", &address], words].concat()).status.success()

@@ -43,7 +43,8 @@ fn a_write_refused_as_overloaded_never_takes_effect() {
         cluster.leader().await;
         let before = cluster.settled().await[0].last_index;
         let channel = channel(&cluster).await;
-        let (mut done, mut refused) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut refused = Vec::new();
         let deadline = Instant::now() + TIMEOUT;
         for wave in 0.. {
             let put = |number| tokio::spawn(put(channel.clone(), number, 1, 30_000));
@@ -74,7 +75,8 @@ fn a_write_refused_as_overloaded_never_takes_effect() {
 
 /// Returns the HTTP status code and body.
 async fn fetch(address: &str, path: &str) -> (u16, String) {
-    let (address, path) = (address.to_owned(), path.to_owned());
+    let address = address.to_owned();
+    let path = path.to_owned();
     let fetch = move || {
         let mut stream = TcpStream::connect(&address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();

@@ -15,7 +15,8 @@ async fn ctl(endpoints: &str, arguments: &[&str]) -> (i32, Value) {
     command.args(["ctl", "--timeout-ms", "20000", "--endpoints", endpoints]).args(arguments);
     let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap().trim_end().to_owned();
-    let (stdout_text, error) = (text(output.stdout), text(output.stderr));
+    let stdout_text = text(output.stdout);
+    let error = text(output.stderr);
     assert!(error.lines().count() <= 1, "one line: {error}");
     let printed = if error.is_empty() { serde_json::from_str(&stdout_text).unwrap() } else { json!(error) };
     (output.status.code().unwrap(), printed)

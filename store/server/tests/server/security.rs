@@ -120,9 +120,11 @@ fn invalid_credential_files_are_reported() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str, content: &str| written(directory.path(), name, content);
     let authority = Authority::new(directory.path(), "authority");
-    let (good, other) = (authority.sign("good", &["localhost"]), authority.sign("other", &["localhost"]));
+    let good = authority.sign("good", &["localhost"]);
+    let other = authority.sign("other", &["localhost"]);
     let certificate = fs::read_to_string(good.tls_certificate.as_ref().unwrap()).unwrap();
-    let (cut, nonsense) = (file("cut", &certificate[..certificate.len() / 2]), file("nonsense", "or not\n"));
+    let cut = file("cut", &certificate[..certificate.len() / 2]);
+    let nonsense = file("nonsense", "or not\n");
     let missing = Some(directory.path().join("missing"));
     let base = ["--id", "1", "--peers", "1=127.0.0.1:1", "--data-dir", "/nonexistent/labrys"];
     for (files, expected) in [

@@ -85,7 +85,8 @@ fn draw(arguments: &Arguments, found: &Found) -> String {
     let defects: Vec<&str> = arguments.defect.iter().map(|defect| defect.name()).collect();
     let with = if defects.is_empty() { String::new() } else { format!(" with {}", defects.join(", ")) };
     let title = format!("{} violated{with}, in {} steps", found.property, found.steps.len());
-    let (trace, history) = (&found.trace, &History::default());
+    let trace = &found.trace;
+    let history = &History::default();
     let run = Run { nodes: arguments.nodes, threads: 0, clients: &[], trace, history };
     svg(&diagram::of_run(&title, &run), Window::whole(usize::MAX))
 }

@@ -61,7 +61,8 @@ impl fmt::Display for View {
             Role::Leader => "leader",
         };
         let log: Vec<String> = self.log.iter().map(u8::to_string).collect();
-        let (term, commit) = (self.term, self.commit);
+        let term = self.term;
+        let commit = self.commit;
         write!(formatter, "{role} in term {term}, log terms [{}], commitIndex {commit}", log.join(" "))
     }
 }
@@ -154,7 +155,8 @@ impl Cluster {
 
     fn compute(&mut self, node: u32, stimulus: Stimulus) -> Outcome {
         let NodeState { node, now_ms, .. } = &self.node_states[node as usize];
-        let (mut node, mut now_ms) = (node.clone(), *now_ms);
+        let mut node = node.clone();
+        let mut now_ms = *now_ms;
         let mut inputs = VecDeque::new();
         match stimulus {
             Stimulus::Timeout => {
@@ -172,7 +174,8 @@ impl Cluster {
                 }
             }
         }
-        let (mut sent, mut violation) = (Vec::new(), None);
+        let mut sent = Vec::new();
+        let mut violation = None;
         let mut effects = Vec::new();
         while let Some(input) = inputs.pop_front() {
             node.step(input, &mut effects);

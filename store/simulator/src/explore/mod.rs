@@ -137,7 +137,8 @@ fn search(bounds: &Bounds, defects: Defects, keeps_obsolete: bool) -> anyhow::Re
     }
     let mut begin = search.known.len() - 1;
     let mut by_depth = vec![1; begin + 1];
-    let (mut found, mut gave_up) = (None, false);
+    let mut found = None;
+    let mut gave_up = false;
     while found.is_none() && begin < search.known.len() && by_depth.len() <= bounds.depth {
         let end = search.known.len();
         if end > bounds.states {
@@ -154,7 +155,8 @@ fn search(bounds: &Bounds, defects: Defects, keeps_obsolete: bool) -> anyhow::Re
     }
     let violation = found.map(|(position, action, violation)| search.explain(position, action, violation));
     let (node_states, messages) = search.cluster.sizes();
-    let (states, transitions) = (search.known.len(), search.transitions);
+    let states = search.known.len();
+    let transitions = search.transitions;
     Ok(Explored { states, transitions, node_states, messages, by_depth, is_complete, gave_up, violation })
 }
 
@@ -218,7 +220,8 @@ struct Search<'a> {
 impl Search<'_> {
     /// Takes the fixed steps in which n2 elects n1. The search starts from the resulting state.
     fn elect_first(&mut self) {
-        let (from, to) = (0, 1);
+        let from = 0;
+        let to = 1;
         for action in
             [Action::Timeout(0), Action::Deliver { from, to }, Action::Deliver { from: to, to: from }]
         {
@@ -316,7 +319,8 @@ impl Search<'_> {
         let mut on_link = [None; MAX_NODES * MAX_NODES];
         let mut steps = Vec::new();
         for (number, action) in actions.into_iter().enumerate() {
-            let (at_ns, node) = ((number as u64 + 1) * 1_000_000, action.node());
+            let at_ns = (number as u64 + 1) * 1_000_000;
+            let node = action.node();
             let stimulus = match action {
                 Action::Timeout(_) => Stimulus::Timeout,
                 Action::Restart(_) => Stimulus::Restart,
@@ -338,7 +342,8 @@ impl Search<'_> {
             for (to, message) in &outcome.sent {
                 on_link[node * MAX_NODES + to] = Some(trace.messages.len());
                 let label = self.cluster.label(*message);
-                let (sent_ns, arrived_ns) = (at_ns, None);
+                let sent_ns = at_ns;
+                let arrived_ns = None;
                 trace.messages.push(TracedMessage { sent_ns, arrived_ns, from: node, to: *to, label });
             }
             let what = match (action, stimulus) {

@@ -24,7 +24,8 @@ pub(super) fn check(
     }
     for other in (0..nodes).filter(|other| *other != node) {
         if let Some(index) = mismatch(view, cluster.view(state.nodes[other])) {
-            let (one, other) = (node + 1, other + 1);
+            let one = node + 1;
+            let other = other + 1;
             let what = format!("n{one} and n{other} differ at index {index}, but share a later entry");
             return violated(Property::LogMatching, what);
         }
@@ -56,7 +57,9 @@ fn leaders(state: &State, node: usize, view: &View) -> Option<String> {
                 .log
                 .get(position)
                 .map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
-            let (node, index, leader_term) = (node + 1, position + 1, view.term);
+            let node = node + 1;
+            let index = position + 1;
+            let leader_term = view.term;
             format!(
                 "n{node} leads term {leader_term} without the committed entry {index} of term {term}{actual}"
             )
@@ -71,7 +74,9 @@ fn commits(state: &mut State, node: usize, view: &View) -> Option<String> {
             *committed = (*term, view.term);
         }
         if committed.0 != *term {
-            let (node, index, before) = (node + 1, position + 1, committed.0);
+            let node = node + 1;
+            let index = position + 1;
+            let before = committed.0;
             return Some(format!(
                 "n{node} commits an entry of term {term} at {index}, where one of term {before} is committed"
             ));

@@ -13,7 +13,8 @@ pub struct Acknowledgements {
 
 impl Acknowledgements {
     pub(super) fn acknowledged(&mut self, node: usize, index: LogIndex, commits: &Commits) -> Option<String> {
-        let (name, count) = (node + 1, commits.count());
+        let name = node + 1;
+        let count = commits.count();
         if index.0 == 0 {
             // Only a defect can cause this: every applied write has a log index.
             return Some(format!("n{name} acknowledges a write that it has not applied"));
@@ -25,7 +26,8 @@ impl Acknowledgements {
     }
 
     pub(super) fn ended(&mut self, node: usize, replica: &Replica, commits: &Commits) -> Option<String> {
-        let (name, last) = (node + 1, LogIndex(self.last));
+        let name = node + 1;
+        let last = LogIndex(self.last);
         let applied = replica.raft().status().applied;
         if applied < last {
             return Some(format!(

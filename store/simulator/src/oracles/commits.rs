@@ -9,7 +9,8 @@ use labrys_store::server::Replica;
 /// Checks that the entry at a leader's commit index is from the leader's own term. Called when the leader is the first node to commit that
 /// index. An entry from an earlier term can be overwritten even after a majority has stored it (Raft paper, figure 8).
 pub(super) fn check_commit_term(node: usize, replica: &Replica, status: &Status) -> Option<String> {
-    let (name, Status { commit, term: leader_term, .. }) = (node + 1, status);
+    let name = node + 1;
+    let Status { commit, term: leader_term, .. } = status;
     let term = replica.raft().term_at(*commit).filter(|term| term != leader_term)?;
     Some(format!("n{name} leads term {leader_term} and commits entry {commit} of term {term}"))
 }

@@ -41,7 +41,8 @@ struct PendingWrite {
 impl Disk {
     /// Describes the durable state that is missing from `now`, the state recovered after a restart.
     fn missing_from(&self, name: usize, now: &Disk) -> Option<String> {
-        let (hard_state, last) = (now.hard_state, now.last_index);
+        let hard_state = now.hard_state;
+        let last = now.last_index;
         let HardState { term, voted_for } = self.hard_state;
         if hard_state.term < term {
             let found = hard_state.term;
@@ -132,7 +133,9 @@ impl Durability {
             return None;
         }
         let voter_set = voter_set?;
-        let (name, count, voters) = (node + 1, voter_set.iter().filter(has_entry).count(), voter_set.len());
+        let name = node + 1;
+        let count = voter_set.iter().filter(has_entry).count();
+        let voters = voter_set.len();
         Some(format!("n{name} commits entry {commit}, which is durable on only {count} of {voters} voters"))
     }
 
@@ -166,7 +169,8 @@ impl Durability {
 
     pub(super) fn sending(&mut self, node: usize, message: &Message) -> Option<String> {
         let disk = self.disks.entry(node).or_default();
-        let (name, durable) = (node + 1, disk.hard_state);
+        let name = node + 1;
+        let durable = disk.hard_state;
         let Message { to, term, body, .. } = message;
         let is_pre_vote = matches!(body, MessageBody::PreVote { .. } | MessageBody::PreVoteReply { .. });
         if !is_pre_vote && *term > durable.term {

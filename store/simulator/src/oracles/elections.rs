@@ -22,7 +22,8 @@ impl Elections {
 
     pub(super) fn served_lease_read(&self, node: usize, status: &Status) -> Option<String> {
         let (term, leader) = self.leaders.last_key_value().filter(|(term, _)| **term > status.term.0)?;
-        let (name, leader) = (node + 1, leader + 1);
+        let name = node + 1;
+        let leader = leader + 1;
         Some(format!(
             "n{name} serves a read under its lease of term {}, but n{leader} leads term {term}",
             status.term

@@ -39,7 +39,8 @@ impl Leaders {
         (found.map(|found| found.0) != Some(term)).then(|| {
             let actual =
                 found.map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
-            let (name, leader_term) = (node + 1, status.term);
+            let name = node + 1;
+            let leader_term = status.term;
             format!(
                 "n{name} leads term {leader_term} without the committed entry {index} of term {term}{actual}"
             )

@@ -218,7 +218,8 @@ impl ScriptRunner {
     }
 
     fn time_out(&mut self, node: usize) {
-        let (now_ns, timeout_ns) = (self.world.now_ns, self.world.election_timeout_ns());
+        let now_ns = self.world.now_ns;
+        let timeout_ns = self.world.election_timeout_ns();
         self.world.trace.record_mark(now_ns, node, "election timeout");
         // Longer than any randomized election timeout.
         self.world.nodes[node].clock.jump(now_ns, 3 * timeout_ns);

@@ -96,7 +96,8 @@ fn assert_found(bounds: &Bounds, defect: Defect, property: &str) -> String {
     let found =
         explored.violation.unwrap_or_else(|| panic!("{defect} is not found: {:?}", explored.by_depth));
     assert_eq!(found.property, property, "{}", found.what);
-    let (steps, states) = (found.steps.len(), grouped(explored.states));
+    let steps = found.steps.len();
+    let states = grouped(explored.states);
     assert_documented(&format!("| `{defect}` | `{}` | `{property}` | {steps} | {states} |", options(bounds)));
     assert_eq!(found.trace.marks.last().map(|mark| mark.at_ns), Some(steps as u64 * 1_000_000));
     let numbered = found.steps.iter().enumerate().map(|(number, step)| format!("{:>4}  {step}", number + 1));
@@ -122,7 +123,8 @@ fn exploration_finds_the_election_and_commit_defects() {
 #[test]
 fn exploration_is_deterministic_and_reports_hitting_the_state_limit() {
     let some = Bounds { states: 5_000, ..bounds(3, 2, 0) };
-    let (one, other) = (explored(&some, []), explored(&some, []));
+    let one = explored(&some, []);
+    let other = explored(&some, []);
     assert_eq!(one, other);
     assert!(one.gave_up && !one.is_complete && one.states > 5_000);
 }

@@ -23,7 +23,8 @@ fn shrunk(defect: &str, limits: Limits) -> (Config, Shrunk) {
 #[test]
 fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run() {
     let (config, shrunk) = shrunk("local-leader-read", Limits { runs: 80, seeds: 2 });
-    let (before, after) = (shrunk.before, shrunk.after);
+    let before = shrunk.before;
+    let after = shrunk.after;
     assert!(after.faults <= 2 && after.faults < before.faults, "{before:?} {after:?}");
     assert!(after.operations < before.operations && after.duration < before.duration);
     assert!(shrunk.runs <= 80);

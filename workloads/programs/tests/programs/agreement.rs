@@ -18,7 +18,8 @@ use crate::support::{check, history, in_repository};
 type Object = fn(&mut Json, &mut Rng) -> Json;
 
 fn register(state: &mut Json, rng: &mut Rng) -> Json {
-    let (old, new) = (rng.random_range(0..3), rng.random_range(0..3));
+    let old = rng.random_range(0..3);
+    let new = rng.random_range(0..3);
     let op = match rng.random_range(0..4) {
         0 => json!({"f": "write", "value": new}),
         1 if *state == old => json!({"f": "cas", "value": [old, new]}),
@@ -61,7 +62,8 @@ fn versioned(state: &mut Json, rng: &mut Rng) -> Json {
     if rng.random() {
         return json!({"f": "get", "result": state[0]});
     }
-    let (value, version) = (rng.random_range(0..3), state[1].as_i64().unwrap_or(0));
+    let value = rng.random_range(0..3);
+    let version = state[1].as_i64().unwrap_or(0);
     *state = json!([value, version + 1]);
     json!({"f": "put", "value": value, "fields": {"version": version}})
 }

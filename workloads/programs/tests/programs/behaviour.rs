@@ -233,7 +233,8 @@ def check(history):
     yield labrys.Violation("rare", "once", history)
 "#;
     let verdict = python(source, &write_then_read(1)).unwrap();
-    let (first, last) = (&verdict.evidence[0], verdict.evidence.last().unwrap());
+    let first = &verdict.evidence[0];
+    let last = verdict.evidence.last().unwrap();
     assert_eq!([first.name(), last.name()], [Some("frequent"), Some("rare")]);
     assert_eq!(last.summary(), "Broken invariant rare: once");
     let error = python(&source.replace("rare", "a/b"), &write_then_read(1)).unwrap_err();

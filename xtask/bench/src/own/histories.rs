@@ -119,7 +119,8 @@ impl Row {
 
     /// Returns lines that have only a process and times.
     fn in_order_of_effect(&self, rng: &mut Rng) -> Vec<Line> {
-        let (clients, mut free) = (self.clients as u64, vec![0_u64; self.clients]);
+        let clients = self.clients as u64;
+        let mut free = vec![0_u64; self.clients];
         let mut lines: Vec<(u64, Line)> = Vec::with_capacity(self.operations);
         for _ in 0..self.operations {
             let (process, free) =
@@ -127,7 +128,8 @@ impl Row {
             let start = *free + rng.random_range(1..=100);
             // Latencies are exponential.
             *free = start + 100 + (-1_000.0 * (1.0 - rng.random::<f64>()).ln()) as u64;
-            let (start, end) = (start * clients + process, *free * clients + process);
+            let start = start * clients + process;
+            let end = *free * clients + process;
             lines.push((rng.random_range(start..end), Line { process, start, end, ..Line::default() }));
         }
         lines.sort_by_key(|&(effect, _)| effect);
@@ -138,7 +140,9 @@ impl Row {
 impl Object {
     /// Executes a random operation and writes it into `line`. If it is a read, returns a result that no state gives.
     fn execute(&mut self, kind: Kind, unique: i64, line: &mut Line, rng: &mut Rng) -> Option<Value> {
-        let (choice, one, other) = (rng.random_range(0..10), rng.random_range(0..5), rng.random_range(0..5));
+        let choice = rng.random_range(0..10);
+        let one = rng.random_range(0..5);
+        let other = rng.random_range(0..5);
         line.key = (kind == Kind::Kv).then(|| format!("k{}", rng.random_range(0..10)));
         let text = self.texts.entry(line.key.clone().unwrap_or_default()).or_default();
         let mut record = |f: &str, value: Value, result: Value| {
@@ -169,12 +173,14 @@ impl Object {
                 record("write", json!(self.register), Value::Null);
             }
             (Kind::Kv, _) => {
-                let (f, value) = (if choice == 5 { "put" } else { "append" }, format!("x{unique}y"));
+                let f = if choice == 5 { "put" } else { "append" };
+                let value = format!("x{unique}y");
                 *text = if f == "put" { value.clone() } else { format!("{text}{value}") };
                 record(f, json!(value), Value::Null);
             }
             (Kind::Bank, _) => {
-                let (from, to) = (one as usize, (one as usize + rng.random_range(1..5)) % 5);
+                let from = one as usize;
+                let to = (one as usize + rng.random_range(1..5)) % 5;
                 self.balances[from] -= 5;
                 self.balances[to] += 5;
                 record("transfer", json!({"from": from, "to": to, "amount": 5}), Value::Null);

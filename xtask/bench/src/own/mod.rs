@@ -74,7 +74,9 @@ impl Measurement {
             (Cell::Missing(reason), _) => reason.clone(),
         };
         let mut cells: Vec<String> = self.cells().into_iter().enumerate().map(text).collect();
-        cells.extend(self.is_wrong().then(|| WRONG_VERDICT.to_owned()));
+        if self.is_wrong() {
+            cells.push(WRONG_VERDICT.to_owned());
+        }
         table.row(self.row, &cells);
     }
 }
@@ -175,7 +177,8 @@ impl Session<'_> {
     /// Runs a shell command in the temporary directory, with the `labrys` of this build first on the path.
     fn run(&self, command: &str) -> anyhow::Result<Cell> {
         let programs = std::env::current_exe().context("finding this program")?.with_file_name("");
-        let (programs, directory) = (quoted(&programs), quoted(self.directory));
+        let programs = quoted(&programs);
+        let directory = quoted(self.directory);
         let command =
             format!("cd {directory} && ulimit -t {} && PATH={programs}:$PATH {command}", self.limit_seconds);
         let job = Job::Run { command, memory_limit_bytes: self.options.memory_limit_bytes() };

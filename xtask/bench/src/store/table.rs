@@ -77,7 +77,8 @@ pub(super) fn machine(directory: &Path) -> String {
     let memory_kb =
         memory.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
     let (device, kind) = file_system(&read("/proc/self/mounts"), directory);
-    let (machine, memory_gib) = (table::machine(), memory_kb >> 20);
+    let machine = table::machine();
+    let memory_gib = memory_kb >> 20;
     format!(
         "Machine: {machine}, {memory_gib} GiB, data on {kind} ({device}). All nodes and clients share it."
     )

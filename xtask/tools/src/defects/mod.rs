@@ -126,7 +126,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         "false_alarms": false_alarms(&correct),
     });
     print_result(&table, arguments.json.then_some(&json))?;
-    let failed = Vec::from_iter(defective.iter().chain(&correct).filter(|run| run.result.error.is_some()));
+    let failed: Vec<_> = defective.iter().chain(&correct).filter(|run| run.result.error.is_some()).collect();
     if let Some(first) = failed.first() {
         bail!("{} of the runs ended without a verdict; the first: {}", failed.len(), first.describe());
     }
@@ -146,7 +146,7 @@ fn trials(files: &[&'static DefectFile], arguments: &Arguments) -> Result<Vec<Tr
         }
     };
     if arguments.in_process {
-        let simulated = Vec::from_iter(files.iter().copied().filter(|file| file.not_simulated().is_none()));
+        let simulated: Vec<_> = files.iter().copied().filter(|file| file.not_simulated().is_none()).collect();
         for (position, &file) in simulated.iter().enumerate() {
             add(Some(file), true, arguments.seeds);
             // The correct store runs once per distinct campaign.
@@ -300,10 +300,10 @@ fn row(outcomes: &[Outcome], in_process: bool) -> String {
     let name = outcomes[0].trial.name();
     let times = detection_times(&results(outcomes));
     let by: BTreeSet<&str> = outcomes.iter().filter_map(|run| run.result.detected_by.as_deref()).collect();
-    let by = Vec::from_iter(by).join(", ");
+    let by = by.into_iter().collect::<Vec<_>>().join(", ");
     let mut text = format!("| `{name}` | {}/{} | {times} | {by} |", found(outcomes), outcomes.len());
     if in_process {
-        let runs = Vec::from_iter(outcomes.iter().map(|outcome| outcome.runs.to_string())).join(", ");
+        let runs = outcomes.iter().map(|outcome| outcome.runs.to_string()).collect::<Vec<_>>().join(", ");
         text += &format!(" {runs} | {} |", outcomes[0].shrunk.as_deref().unwrap_or("–"));
     }
     text + "\n"

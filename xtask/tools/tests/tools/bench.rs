@@ -125,10 +125,8 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
     let page = directory.path().join("performance.md");
-    let (begin, end) = (
-        "<!-- made by `cargo xtask bench store`: begin -->\n",
-        "<!-- made by `cargo xtask bench store`: end -->\n",
-    );
+    let begin = "<!-- made by `cargo xtask bench store`: begin -->\n";
+    let end = "<!-- made by `cargo xtask bench store`: end -->\n";
     fs::write(&page, format!("before\n{begin}old\n{end}after\n")).unwrap();
     let mut bench = tools(directory.path(), "bench store --no-etcd --no-growth --keys 500 --failovers 1");
     bench.args(["--duration", "1s", "--warm-up", "100ms", "--json", "--markdown", "performance.md"]);
@@ -137,7 +135,8 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
     let done: Vec<&str> = rows.iter().map(|row| row["what"].as_str().unwrap()).collect();
     assert_eq!(done, ["put", "get, linearizable", "90 % get, 10 % put"]);
     for row in rows {
-        let (system, measured) = (&row["measured"][0][0], &row["measured"][0][1]);
+        let system = &row["measured"][0][0];
+        let measured = &row["measured"][0][1];
         assert_eq!(system, "labrys-store");
         assert!(measured["per_second"].as_f64().unwrap() > 0.0 && measured["errors"] == 0, "{row:#}");
     }

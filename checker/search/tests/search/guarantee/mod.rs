@@ -90,7 +90,11 @@ fn completed(history: &[Timed]) -> usize {
 
 #[test]
 fn the_search_takes_at_most_five_times_the_steps_of_the_plain_algorithm() {
-    let (mut valid, mut invalid, mut ours, mut theirs, mut worst) = (0, 0, 0, 0, 0.0_f64);
+    let mut valid = 0;
+    let mut invalid = 0;
+    let mut ours = 0;
+    let mut theirs = 0;
+    let mut worst = 0.0_f64;
     for seed in 0..600 {
         let shape = Shape {
             kind: Kind::ALL[seed % Kind::ALL.len()],

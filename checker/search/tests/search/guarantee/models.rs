@@ -69,7 +69,9 @@ impl Kind {
 
     /// Returns an operation that is legal in `state`, with its result if `is_known`. `unique` is a value that was not used before.
     fn op(self, state: &[i64], unique: i64, is_known: bool, rng: &mut Rng) -> Op {
-        let (choice, cell, few) = (rng.random_range(0..10), rng.random_range(0..4), rng.random_range(0..3));
+        let choice = rng.random_range(0..10);
+        let cell = rng.random_range(0..4);
+        let few = rng.random_range(0..3);
         match (self, choice) {
             (Kind::Queue, 0..5) => Op::Dequeue(is_known.then(|| state.first().copied())),
             (Kind::Map, 0..5) => Op::ReadPair(cell, is_known.then(|| [state[cell], state[cell + 1]])),
@@ -121,10 +123,11 @@ pub fn generate(shape: Shape, seed: u64) -> Vec<Timed> {
     times.sort_unstable();
     let wrong: Vec<usize> =
         (0..shape.wrong_results).map(|_| rng.random_range(shape.operations / 2..shape.operations)).collect();
-    let (mut states, mut history) = (vec![INITIAL.to_vec()], Vec::new());
+    let mut states = vec![INITIAL.to_vec()];
+    let mut history = Vec::new();
     for (number, (_, start, end)) in times.into_iter().enumerate() {
-        let (is_known, state) =
-            (rng.random_range(0..100) >= shape.unknown_percent, &states[states.len() - 1]);
+        let is_known = rng.random_range(0..100) >= shape.unknown_percent;
+        let state = &states[states.len() - 1];
         let op = if wrong.contains(&number) {
             let old = &states[rng.random_range(0..states.len())];
             Op::ReadAll(Some(old.clone()))

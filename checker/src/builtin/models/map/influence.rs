@@ -8,7 +8,8 @@ use crate::types::model::Influence;
 
 /// See [`crate::Model::influence`]. A write is observed only by a call that finds its value.
 pub(super) fn influence(crashed: &[MapStep], later: &[MapStep]) -> Influence {
-    let (mut cannot_follow, mut overwrites_all) = (false, true);
+    let mut cannot_follow = false;
+    let mut overwrites_all = true;
     for (position, step) in crashed.iter().enumerate() {
         if !changes(step) || crashed[position + 1..].iter().any(|next| next.key == step.key && changes(next))
         {

@@ -58,7 +58,8 @@ fn first_reads(operations: &[Operation<'_>]) -> Value {
     let mut overwritten_at: FxHashMap<Value, u64> = FxHashMap::default();
     let mut reads = Vec::new();
     for operation in operations {
-        let (began, ended) = (operation.invoked_at(), operation.completed_at().unwrap_or(u64::MAX));
+        let began = operation.invoked_at();
+        let ended = operation.completed_at().unwrap_or(u64::MAX);
         if operation.completion().kind() == EventKind::Fail {
             for step in MicroOp::all_in(operation.value()).filter(|step| step.f == "w") {
                 first_tried.entry((step.key.clone(), step.value.clone())).or_insert(began);
@@ -90,7 +91,7 @@ fn first_reads(operations: &[Operation<'_>]) -> Value {
         }
     }
     initial.retain(|_, value| !value.is_nil());
-    if initial.is_empty() { Value::Nil } else { Value::map(Vec::from_iter(initial)) }
+    if initial.is_empty() { Value::Nil } else { Value::map(initial.into_iter().collect::<Vec<_>>()) }
 }
 
 pub(super) fn open(operations: &[Operation<'_>]) -> Linearizable {
@@ -144,6 +145,6 @@ impl Open for Map {
             let cell = cells.get(key).unwrap_or(&Cell::Unknown(Chain::new())).after(action)?;
             Some(cells.with(key.clone(), cell))
         });
-        Vec::from_iter(after.map(Belief::Partial))
+        after.map(Belief::Partial).into_iter().collect()
     }
 }

@@ -24,7 +24,8 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
     fn call(rng: &mut Rng, process: u64) -> Called {
         let texts: &[&str] = if MANY { &["a", "b", "c", "d", "e", "f", "g", "hi"] } else { &["", "a", "b"] };
         let mut value = || Value::string(texts[rng.random_range(0..texts.len())]);
-        let (a, b) = (value(), value());
+        let a = value();
+        let b = value();
         let pair = Value::vector(vec![a.clone(), b]);
         let (f, argument) = match rng.random_range(0..if EMPTY { 8 } else { 6 }) {
             0 | 1 => ("get", Value::Nil),
@@ -108,7 +109,8 @@ impl Object for Collections {
     }
 
     fn call(rng: &mut Rng, process: u64) -> Called {
-        let (key, element) = (rng.random_range(0..2), Value::Int(rng.random_range(0..3)));
+        let key = rng.random_range(0..2);
+        let element = Value::Int(rng.random_range(0..3));
         let (f, argument) = match (rng.random_bool(0.5), key) {
             (true, _) => ("get", Value::Int(key)),
             (false, 0) => {
@@ -225,7 +227,8 @@ impl Object for Registers {
 }
 
 fn answers_to(state: &State, steps: &[Value]) -> Vec<(Answer, State)> {
-    let (mut after, mut all) = (state.clone(), Vec::new());
+    let mut after = state.clone();
+    let mut all = Vec::new();
     for requested in steps {
         let [f, key, value] = requested.as_sequence().unwrap() else { panic!("{requested}") };
         let name = f.as_text().unwrap();

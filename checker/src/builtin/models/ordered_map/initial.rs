@@ -23,7 +23,8 @@ pub(super) fn candidates(operations: &[Operation<'_>]) -> Candidates {
     let mut puts: BTreeMap<Value, Vec<(Value, u64, Option<u64>)>> = BTreeMap::new();
     let mut sightings = Vec::new();
     for operation in operations {
-        let (began, ended) = (operation.invoked_at(), operation.completed_at());
+        let began = operation.invoked_at();
+        let ended = operation.completed_at();
         if let (Some(key), EventKind::Fail) = (operation.key(), operation.completion().kind()) {
             puts.entry(key.clone()).or_default().push((operation.value().clone(), began, None));
         }
@@ -128,7 +129,7 @@ impl Knowledge {
     fn present(&self, region: &Region) -> Vec<Value> {
         let is_present = |cell: &Cell| *cell != Cell::Absent;
         if let Keys::One(key) = &region.keys {
-            return Vec::from_iter(self.cells.get(key).is_some_and(is_present).then(|| key.clone()));
+            return self.cells.get(key).is_some_and(is_present).then(|| key.clone()).into_iter().collect();
         }
         let cells = self.cells.iter().filter(|(key, cell)| is_present(cell) && region.contains(key));
         cells.map(|(key, _)| key.clone()).collect()
@@ -213,6 +214,6 @@ impl Open for OrderedMap {
     type Partial = Knowledge;
 
     fn learn(&self, knowledge: &Knowledge, call: &Self::Call) -> Vec<Belief<Store, Knowledge>> {
-        Vec::from_iter(call.iter().try_fold(knowledge.clone(), Knowledge::after).map(Belief::Partial))
+        call.iter().try_fold(knowledge.clone(), Knowledge::after).map(Belief::Partial).into_iter().collect()
     }
 }

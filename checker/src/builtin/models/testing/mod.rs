@@ -224,8 +224,8 @@ fn assert_declared_properties<O: Object>(number: u64) {
     let mut calls: Vec<Call> = intervals.iter().map(|interval| interval.call).collect();
     let mut states = vec![model.init()];
     for _ in 0..if calls.is_empty() { 0 } else { 30 } {
-        let (state, call) =
-            (&states[rng.random_range(0..states.len())], &calls[rng.random_range(0..calls.len())]);
+        let state = &states[rng.random_range(0..states.len())];
+        let call = &calls[rng.random_range(0..calls.len())];
         if let Some(next) = model.step(state, call) {
             states.push(next);
         }

@@ -196,7 +196,8 @@ fn linearizable_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng)
         let process = client + 10 * next_process.get(&client).copied().unwrap_or(0);
         let call = O::call(rng, process);
         let mut answers = O::answers(&state, &call);
-        let (times_out, crashes) = (rng.random_bool(0.05), rng.random_bool(crashed));
+        let times_out = rng.random_bool(0.05);
+        let crashes = rng.random_bool(crashed);
         let answered = (!answers.is_empty()).then(|| answers.swap_remove(rng.random_range(0..answers.len())));
         let outcome = match answered {
             _ if crashes => {
@@ -223,7 +224,8 @@ fn linearizable_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng)
 fn separate_ties(ops: &mut [Op]) {
     for later in 1..ops.len() {
         let touches = |ops: &[Op]| {
-            let (before, op) = (&ops[..later], &ops[later]);
+            let before = &ops[..later];
+            let op = &ops[later];
             before.iter().any(|other| other.call.process == op.call.process && other.completed == op.invoked)
         };
         while touches(ops) {

@@ -160,7 +160,8 @@ impl Clauses {
     /// first.
     fn analyze(&self, conflict: &[Literal]) -> Vec<Literal> {
         let mut seen = rustc_hash::FxHashSet::default();
-        let (mut learned, mut unresolved) = (Vec::new(), 0);
+        let mut learned = Vec::new();
+        let mut unresolved = 0;
         let mut clause = conflict;
         let mut trail = self.trail.iter().rev();
         loop {

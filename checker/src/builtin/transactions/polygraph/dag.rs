@@ -36,7 +36,9 @@ pub(super) fn sort(successors: &[Vec<u32>], priority: impl Fn(u32) -> u64) -> Op
         order.push(node);
         for &to in &successors[node as usize] {
             in_degrees[to as usize] -= 1;
-            available.extend((in_degrees[to as usize] == 0).then(|| Reverse((priority(to), to))));
+            if in_degrees[to as usize] == 0 {
+                available.push(Reverse((priority(to), to)));
+            }
         }
     }
     (order.len() == successors.len()).then_some(order)
@@ -45,7 +47,8 @@ pub(super) fn sort(successors: &[Vec<u32>], priority: impl Fn(u32) -> u64) -> Op
 /// Re-sorts a topological `order` so that each node is midway between its earliest and its latest possible depth. This
 /// approximates the order of execution without using timestamps.
 pub(super) fn centered(successors: &[Vec<u32>], mut order: Vec<u32>) -> Vec<u32> {
-    let (mut depths, mut heights) = (vec![0_i64; order.len()], vec![0_i64; order.len()]);
+    let mut depths = vec![0_i64; order.len()];
+    let mut heights = vec![0_i64; order.len()];
     for &node in &order {
         for &to in &successors[node as usize] {
             depths[to as usize] = depths[to as usize].max(depths[node as usize] + 1);

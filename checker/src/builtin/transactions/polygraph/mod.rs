@@ -45,7 +45,8 @@ pub(super) fn solve(
     let edges: usize = successors.iter().map(Vec::len).sum();
     let nodes = successors.len() + accesses.number_of_writes();
     let fixed_bytes = 2 * (edges * BYTES_PER_EDGE + nodes * BYTES_PER_NODE);
-    let (mut account, mut pace) = (Account::open(meter), Pace::new(meter));
+    let mut account = Account::open(meter);
+    let mut pace = Pace::new(meter);
     account.set(fixed_bytes)?;
     let end = |node: u32| ends.get(node as usize).copied().unwrap_or(0);
     let Some(by_time) = dag::sort(&successors, end) else { return Ok(None) };
@@ -87,7 +88,8 @@ fn successors(accesses: &Accesses, known: impl Iterator<Item = (u32, u32)>) -> V
     let mut first_writers = vec![NONE; accesses.keys];
     for operation in 0..number {
         for read in accesses.reads(operation).iter().filter(|read| read.writer == INITIAL) {
-            let (hub, first) = (number + read.key, &mut first_writers[read.key as usize]);
+            let hub = number + read.key;
+            let first = &mut first_writers[read.key as usize];
             let targets = if !accesses.writes(operation).contains(&read.key) {
                 vec![hub]
             } else if *first == NONE {

@@ -192,7 +192,8 @@ impl<'h> Calls<'h> {
                 accesses.push(session, false, &[], &[]);
                 continue;
             };
-            let (read, key) = ([Read { key: call.key, writer: call.source }], [call.key]);
+            let read = [Read { key: call.key, writer: call.source }];
+            let key = [call.key];
             let reads: &[Read] = if call.source == NONE { &[] } else { &read };
             let writes: &[u32] = if call.written.is_none() { &[] } else { &key };
             accesses.push(session, call.is_known, reads, writes);

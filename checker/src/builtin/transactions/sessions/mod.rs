@@ -152,7 +152,8 @@ impl Results {
 
     /// Returns the verdict on `required`.
     fn verdict(&self, required: Guarantee, any_read_saw_a_write: bool) -> CheckVerdict {
-        let (weakest, strongest) = (self.weakest(), self.strongest());
+        let weakest = self.weakest();
+        let strongest = self.strongest();
         let names: Vec<&str> = weakest.iter().map(|(guarantee, _)| guarantee.name()).collect();
         let is_violated = weakest.iter().any(|(guarantee, _)| required.implies(*guarantee));
         let given_up = self.undecided.iter().find(|(guarantee, _)| *guarantee == required);

@@ -103,8 +103,8 @@ pub fn visible(
         .iter()
         .filter(|path| path.ends_with("bin"))
         .flat_map(|path| ["lib", "pyvenv.cfg"].map(|name| path.with_file_name(name)));
-    visible.extend(Vec::from_iter(libraries));
-    let canonical = Vec::from_iter(visible.iter().filter_map(|path| path.canonicalize().ok()));
+    visible.extend(libraries.into_iter().collect::<Vec<_>>());
+    let canonical: Vec<_> = visible.iter().filter_map(|path| path.canonicalize().ok()).collect();
     visible.retain(|path| path.is_absolute() && path.iter().all(|name| name != ".."));
     [canonical, visible].concat()
 }
@@ -149,7 +149,7 @@ pub fn inherited(here: &Path) -> Variables {
             let paths = value
                 .split(':')
                 .map(|path| places::inside(Path::new(path), here).to_string_lossy().into_owned());
-            environment.insert(name, Vec::from_iter(paths).join(":"));
+            environment.insert(name, paths.into_iter().collect::<Vec<_>>().join(":"));
         } else if INHERITED_PREFIXES.iter().any(|start| name.starts_with(start)) && !name.ends_with("_BINARY")
         {
             environment.insert(name, value);

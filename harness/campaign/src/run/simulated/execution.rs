@@ -170,7 +170,7 @@ impl Execution {
         let mut message = self.with_real_paths(&message);
         // A node may have failed because of something that the simulator does not provide.
         if kind == ErrorKind::Environment && !summary.missing.is_empty() {
-            let missing = Vec::from_iter(summary.missing).join(", ");
+            let missing = summary.missing.into_iter().collect::<Vec<_>>().join(", ");
             message += &format!("\nNote: programs tried what the simulator lacks: {missing}");
         }
         bail!(Error { kind, message })
@@ -205,7 +205,8 @@ impl Execution {
             };
             tell(Message::Progress(format!("simulating: {:.1} s{hint}", reached.as_secs_f64())));
         };
-        let ((mut questions, asker), (hearer, mut answers)) = (std::io::pipe()?, std::io::pipe()?);
+        let (mut questions, asker) = std::io::pipe()?;
+        let (hearer, mut answers) = std::io::pipe()?;
         let job = Job::Traced(Config {
             online_checker: Some([path_of(&asker), path_of(&hearer)]),
             ..self.supervision.clone()

@@ -79,7 +79,7 @@ impl Recording {
         run: &RunDirectory,
         online_checker: &OnlineChecker,
     ) -> Result<Recording> {
-        let mut environment = BTreeMap::from_iter(supervision.environment.iter().cloned());
+        let mut environment: BTreeMap<_, _> = supervision.environment.iter().cloned().collect();
         environment.retain(|name, value| {
             (PATHS.contains(&name.as_str()) || name == "RUST_LOG") && secrets::mask(value) == *value
         });
@@ -129,11 +129,10 @@ impl Recording {
     /// its `present` value adds a directory with another version of one, because the user then wants to test
     /// that version.
     fn can_restore(&self, name: &str, present: &str, supervision: &Config) -> bool {
-        let old = Vec::from_iter(self.environment.get(name).into_iter().flat_map(std::env::split_paths));
-        let new = Vec::from_iter(
-            std::env::split_paths(present)
-                .filter(|directory| directory.is_absolute() && !old.contains(directory)),
-        );
+        let old: Vec<_> = self.environment.get(name).into_iter().flat_map(std::env::split_paths).collect();
+        let new: Vec<_> = std::env::split_paths(present)
+            .filter(|directory| directory.is_absolute() && !old.contains(directory))
+            .collect();
         self.inputs.files_crc32c.iter().filter(|(file, _)| !is_bytecode(file)).all(|(file, recorded)| {
             let mut names = old.iter().filter_map(|directory| file.strip_prefix(directory).ok());
             names.all(|name| {
@@ -202,12 +201,14 @@ impl Inputs {
     /// Names what has changed. Python's caches come and go, so they count only `with_bytecode`.
     fn changes_since(&self, before: &Inputs, with_bytecode: bool) -> Vec<String> {
         let mut changes = Vec::new();
-        for name in BTreeSet::from_iter(self.variables_crc32c.keys().chain(before.variables_crc32c.keys())) {
+        for name in
+            self.variables_crc32c.keys().chain(before.variables_crc32c.keys()).collect::<BTreeSet<_>>()
+        {
             if self.variables_crc32c.get(name) != before.variables_crc32c.get(name) {
                 changes.push(format!("${name}"));
             }
         }
-        for file in BTreeSet::from_iter(self.files_crc32c.keys().chain(before.files_crc32c.keys())) {
+        for file in self.files_crc32c.keys().chain(before.files_crc32c.keys()).collect::<BTreeSet<_>>() {
             let has_changed = match (self.files_crc32c.get(file), before.files_crc32c.get(file)) {
                 (Some(now), Some(before)) => now != before,
                 (None, _) if !file.starts_with(places::MOVED) && !file.exists() => true,

@@ -44,7 +44,7 @@ pub fn write_story(
         effects.iter().filter_map(|effect| step_of(effect, nodes)).flat_map(lines_of).collect();
     write_file(&run.story(), serde_json::to_vec_pretty(&subject.story(&steps))?)?;
     let last = steps[steps.len().saturating_sub(LISTED_STEPS)..].iter();
-    write_file(&run.steps(), String::from_iter(last.map(|step| format!("{step}\n"))))
+    write_file(&run.steps(), last.map(|step| format!("{step}\n")).collect::<String>())
 }
 
 fn step_of(effect: &Effect, nodes: &[String]) -> Option<StoryStep> {
@@ -142,7 +142,7 @@ fn place(stack: &[Frame]) -> (String, usize) {
     let named = stack[first..].iter().take(3);
     let library_frames = named.clone().take_while(|frame| !frame.is_of_user()).count();
     let names = named.map(Frame::to_string);
-    (Vec::from_iter(names).join(", called from "), library_frames)
+    (names.into_iter().collect::<Vec<_>>().join(", called from "), library_frames)
 }
 
 /// Describes a call on files. `home` is the node's directory, which has its logs at the top.
@@ -153,7 +153,7 @@ fn on_files(effect: &Effect, paths: &[PathBuf], home: &Path) -> Option<(StepKind
     }
     let short = |path: &PathBuf| path.strip_prefix(home).unwrap_or(path).display().to_string();
     let call = if effect.call.starts_with("open") { "create or empty" } else { &effect.call };
-    let files = Vec::from_iter(paths.iter().map(short)).join(" → ");
+    let files = paths.iter().map(short).collect::<Vec<_>>().join(" → ");
     let error = |result: i64| {
         std::io::Error::from_raw_os_error(i32::try_from(result.unsigned_abs()).unwrap_or(i32::MAX))
     };

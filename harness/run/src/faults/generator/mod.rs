@@ -255,11 +255,13 @@ impl PlannedFaults {
     /// node, the others get a third of its duration to reach the point too. Returns `None` if nothing was
     /// postponed.
     fn keep_armed(&mut self, now_ns: u64) -> Option<()> {
-        let (has_fired, last_ns) = (self.has_fired.as_ref()?, self.last_step_ns.unwrap_or(self.ends_ns));
+        let has_fired = self.has_fired.as_ref()?;
+        let last_ns = self.last_step_ns.unwrap_or(self.ends_ns);
         let (_, due) = self.steps.front().filter(|(at_ns, _)| *at_ns <= now_ns)?;
         let (id, _) = step_of(&due.value).filter(|(_, action)| *action == Action::Undo)?;
         let idle_ns = self.armed.remove(&id)?;
-        let (fault, is_idle) = (&self.all[&id], !has_fired(&self.all[&id]));
+        let fault = &self.all[&id];
+        let is_idle = !has_fired(&self.all[&id]);
         let idle_ns =
             if is_idle { Some((idle_ns.map_or(now_ns, |(from_ns, _)| from_ns), now_ns)) } else { idle_ns };
         let (from_ns, until_ns) = idle_ns?;
@@ -385,7 +387,8 @@ impl PlannedFaults {
             return;
         }
         self.checks_at_ns = now_ns.saturating_add(POLL_INTERVAL_NS);
-        let (tally, signals) = (lock(&self.tally).clone(), (self.signals)());
+        let tally = lock(&self.tally).clone();
+        let signals = (self.signals)();
         let left_ns = self.ends_ns.saturating_sub(now_ns);
         for mut waiting in std::mem::take(&mut self.waiting) {
             let at_ns = waiting.fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND);

@@ -42,7 +42,8 @@ fn a_late_nemesis_preserves_spacing_only_if_asked() {
         let schedule = Schedule { faults: faults.clone() };
         let mut generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default))
             .preserve_spacing(preserves_spacing);
-        let (threads, mut now_ns) = (Threads::new(1, Seed(1)), 2_000 * NANOSECONDS_PER_MILLISECOND);
+        let threads = Threads::new(1, Seed(1));
+        let mut now_ns = 2_000 * NANOSECONDS_PER_MILLISECOND;
         let mut steps = Vec::new();
         while let Peek::At(at_ns) = generator.peek(&threads.context(now_ns)) {
             if at_ns == now_ns {
@@ -106,8 +107,8 @@ fn with_outage(
 ) -> (Vec<(u64, String, i64)>, usize) {
     let budget = budget_of(options);
     let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
-    let (skipped_faults, leader) =
-        (planned.skipped_faults(), Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 })));
+    let skipped_faults = planned.skipped_faults();
+    let leader = Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 }));
     let kind = |second| if lost_s.contains(&second) { EventKind::Info } else { EventKind::Ok };
     let changes: Vec<_> =
         (0..30).map(|second| (second * 1_000 + 500, Change::Completed(kind(second)))).collect();
@@ -325,15 +326,18 @@ fn a_fault_whose_event_does_not_occur_is_reported_as_not_injected() {
     let trigger = Trigger::After(TriggerEvent::NewLeader);
     assert_eq!(steps(trigger.clone(), &[]), (vec![], 1));
     let (.., skipped_faults) = planned(vec![kill(2, 30, 100, Some(trigger.clone()))], 250);
-    let (kind, waited_for) = ("kill".to_owned(), "after new leader elected".to_owned());
+    let kind = "kill".to_owned();
+    let waited_for = "after new leader elected".to_owned();
     let expected = Observation::FaultNotInjected { fault: 2, kind, waited_for };
     assert_eq!(SkippedFaults::describe(&skipped_faults.faults()[0]), expected);
 }
 
 /// Performs all steps at once when they are due. Returns their times, actions and faults, and the idle periods that they name.
 fn steps_of(mut generator: PlannedFaults, on_time: impl Fn(u64)) -> (Vec<(u64, Action, u64)>, Vec<Value>) {
-    let (threads, mut now_ns) = (Threads::new(1, Seed(1)), 0);
-    let (mut steps, mut values) = (Vec::new(), Vec::new());
+    let threads = Threads::new(1, Seed(1));
+    let mut now_ns = 0;
+    let mut steps = Vec::new();
+    let mut values = Vec::new();
     while let Peek::At(at_ns) = generator.peek(&threads.context(now_ns)) {
         if at_ns == now_ns {
             let value = generator.take(&threads.context(now_ns)).op.value;
@@ -351,7 +355,8 @@ fn steps_of(mut generator: PlannedFaults, on_time: impl Fn(u64)) -> (Vec<(u64, A
 #[test]
 fn a_point_stays_armed_until_it_fires_or_the_faults_end() {
     let undone = |is_planned: bool, fires_ms: u64| {
-        let (action, point) = (PointAction::Kill, None);
+        let action = PointAction::Kill;
+        let point = None;
         let fault = Fault::IoPoint { target: Target::All, action, point, restart_after_ms: None };
         let schedule = Schedule { faults: vec![Scheduled::at(100, 900, fault), kill(1, 2_000, 3_000, None)] };
         let now_ms = Arc::new(Mutex::new(0));
@@ -415,7 +420,8 @@ fn concurrently(faults: Vec<Scheduled>, step_ms: impl Fn(u64, Action) -> u64) ->
     let planned = PlannedFaults::new(&Schedule { faults }, 600_000, Arc::new(ClusterSignals::default));
     let mut generator = planned.boxed();
     let mut threads = Threads::new(1, Seed(1)).with_nemeses(Threads::MAX_NEMESES);
-    let (mut in_flight, mut times_ms) = (Vec::<(u64, Invocation)>::new(), BTreeMap::<u64, [u64; 3]>::new());
+    let mut in_flight = Vec::<(u64, Invocation)>::new();
+    let mut times_ms = BTreeMap::<u64, [u64; 3]>::new();
     for now_ms in (0..600_000).step_by(100) {
         let now_ns = now_ms * NANOSECONDS_PER_MILLISECOND;
         for (_, done) in in_flight.extract_if(.., |(ends_ms, _)| *ends_ms <= now_ms) {

@@ -40,8 +40,9 @@ impl Cluster {
         };
         let mut started = JoinSet::new();
         for thread in 0..threads {
-            let (clients, node, probe) =
-                (self.clients(), thread % self.endpoints.addresses.len(), probe.clone());
+            let clients = self.clients();
+            let node = thread % self.endpoints.addresses.len();
+            let probe = probe.clone();
             started.spawn(async move {
                 let mut client = clients.open(0, node).await.ok()?;
                 client.invoke(&probe, timeout).await;

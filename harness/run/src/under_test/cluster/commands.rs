@@ -160,7 +160,8 @@ impl StatusSource for Leads {
         }
         // On a busy machine, a script's interpreter may not even start within the protocol timeout.
         let adaptive_timeout = self.fastest.map_or(FIRST_LEADS_TIMEOUT, |fastest| fastest * 4);
-        let (limit, began) = (timeout.max(CHECK_TIMEOUT).max(adaptive_timeout), Instant::now());
+        let limit = timeout.max(CHECK_TIMEOUT).max(adaptive_timeout);
+        let began = Instant::now();
         let leads = matches!(self.health_check.clone().ask(limit).await, Ok(Ok(())));
         self.fastest = self.fastest.into_iter().chain([began.elapsed()]).min();
         // A leader that is paused has not stepped down.
@@ -203,7 +204,8 @@ mod tests {
             )
         };
         let leader = NodeStatus { member: 1, leader: Some(1), ..NodeStatus::default() };
-        let (last, fastest) = (Some((Instant::now() - CACHE_TTL, leader)), Some(Duration::ZERO));
+        let last = Some((Instant::now() - CACHE_TTL, leader));
+        let fastest = Some(Duration::ZERO);
         let mut source = Leads { health_check: health_check("exec sleep 999"), last, fastest };
         assert!(source.status(None, Duration::ZERO).await.is_err());
         source.health_check = health_check("exit 1");

@@ -122,23 +122,25 @@ impl Cluster {
 
     /// Runs a job. One with a restart policy of its own is tried again, for as long as `within`. Blocks.
     pub(in crate::under_test) fn run_job(&self, name: &str, job: &Role, within: Duration) -> Result<()> {
-        let ((host, directory), description) =
-            (self.beside_nodes(name)?, self.system.description.of_role(job));
-        let (restart, data_directory, log) =
-            (job.restart.unwrap_or(RestartPolicy::No), directory.join("data"), directory.join("job.log"));
+        let (host, directory) = self.beside_nodes(name)?;
+        let description = self.system.description.of_role(job);
+        let restart = job.restart.unwrap_or(RestartPolicy::No);
+        let data_directory = directory.join("data");
+        let log = directory.join("job.log");
         fs::create_dir_all(&data_directory)?;
         let mut variables = self.variables[0].clone();
         variables.set("directory", directory.to_string_lossy());
         variables.set("data", data_directory.to_string_lossy());
-        let (mut words, mut environment) =
-            (variables.fill_line(&description.start), environment(&description, &directory, &variables));
+        let mut words = variables.fill_line(&description.start);
+        let mut environment = environment(&description, &directory, &variables);
         // An image has a command of its own.
         if !words.is_empty() || description.image.is_none() {
             refuse_idle(&words).with_context(|| format!("the job `{name}`"))?;
         }
         if let Some(image) = description.image.clone() {
-            let (host_name, images, environment) =
-                (name.to_owned(), vec![(Launcher::Start, image)], std::mem::take(&mut environment));
+            let host_name = name.to_owned();
+            let images = vec![(Launcher::Start, image)];
+            let environment = std::mem::take(&mut environment);
             let process = NodeProcess {
                 host: Arc::clone(&host),
                 directory,
@@ -181,10 +183,8 @@ impl Cluster {
         fs::create_dir(&output)?;
         let mut variables = self.endpoints.variables[turn % self.endpoints.variables.len()].clone();
         variables.set("results", output.to_string_lossy());
-        let (mut words, mut environment) = (
-            variables.fill_line(&execution.words),
-            environment(&self.system.description, &output, &variables),
-        );
+        let mut words = variables.fill_line(&execution.words);
+        let mut environment = environment(&self.system.description, &output, &variables);
         refuse_idle(&words)?;
         set_home_for_java(&mut environment);
         if starts_tests_of_node(&words) {
@@ -301,7 +301,7 @@ impl Cluster {
 /// result of a test only for the same value. This covers a `go test` that [`cached_results`] does not see.
 fn fresh_go_debug(environment: &[(String, String)]) -> Result<(String, String)> {
     const NAME: &str = "GODEBUG";
-    let mut settings = Vec::from_iter(value_of(NAME, environment));
+    let mut settings: Vec<_> = value_of(NAME, environment).into_iter().collect();
     settings.push(format!("labrys={}", std::time::UNIX_EPOCH.elapsed()?.as_nanos()));
     Ok((NAME.to_owned(), settings.join(",")))
 }
@@ -367,7 +367,7 @@ fn set_home_for_java(environment: &mut Vec<(String, String)>) {
 fn log_deadlock(log: &Path) -> Result<Vec<String>> {
     let mut places = Vec::new();
     for stack in control::deadlock()? {
-        let frames = String::from_iter(stack.iter().map(|frame| format!("    {frame}\n")));
+        let frames: String = stack.iter().map(|frame| format!("    {frame}\n")).collect();
         write!(File::options().append(true).open(log)?, "\nIn the deadlock, a thread waits in:\n{frames}")?;
         let place = stack.iter().find(|frame| frame.is_of_user()).or(stack.first());
         let place = place.map_or("an unknown function".to_owned(), ToString::to_string);
@@ -532,7 +532,7 @@ mod tests {
     #[test]
     fn an_env_without_a_program_is_refused_also_behind_a_wrapper() {
         let is_refused =
-            |line: &str| refuse_idle(&Vec::from_iter(line.split('|').map(str::to_owned))).is_err();
+            |line: &str| refuse_idle(&line.split('|').map(str::to_owned).collect::<Vec<_>>()).is_err();
         for line in [
             "env",
             "env|-u|A|B=1|./os=linux.sh",

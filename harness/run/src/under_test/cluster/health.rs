@@ -151,10 +151,12 @@ impl Cluster {
         let protocol = self.system.protocol.clone();
         let patterns = self.system.description.logs.clone();
         let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
-        let (tracked, state_patterns) = (self.with_watcher(Watcher::tracked), self.state_patterns());
+        let tracked = self.with_watcher(Watcher::tracked);
+        let state_patterns = self.state_patterns();
         let pending = self.blocking(move |processes| {
             let exits_of = |node: usize| {
-                let (name, log) = (processes.nodes[node].host.name(), processes.log(node)?);
+                let name = processes.nodes[node].host.name();
+                let log = processes.log(node)?;
                 let circumstances = Circumstances {
                     crashes: processes.logs_of_crashes(node)?,
                     has_disk_faults,
@@ -227,8 +229,8 @@ impl Cluster {
         let states = self.system.description.states.iter();
         let commands =
             states.filter_map(|(name, state)| Some((name.clone(), self.line(node, &state.command()?))));
-        let (may_be_violation, protocol) =
-            (self.system.description.logs.matcher(), self.system.protocol.clone());
+        let may_be_violation = self.system.description.logs.matcher();
+        let protocol = self.system.protocol.clone();
         let is_suspect = move |text: &str| {
             let mut observations =
                 protocol.iter().flat_map(|protocol| protocol.scan_log("", text.as_bytes()));
@@ -284,7 +286,8 @@ impl Cluster {
     /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a partition, it may succeed on two for
     /// a while, until the deposed leader notices its replacement.
     async fn has_one_leader(&self, timeout: Duration) -> Result<Readiness> {
-        let (names, nodes) = (self.node_names(), Vec::from_iter(self.members.iter().enumerate()));
+        let names = self.node_names();
+        let nodes: Vec<_> = self.members.iter().enumerate().collect();
         for group in nodes.chunk_by(|(_, a), (_, b)| a.group == b.group) {
             let Member { description, group: name, .. } = group[0].1;
             let has_status = self.protocol_source(group[0].0).is_some();
@@ -352,7 +355,8 @@ impl Cluster {
         digest_at: Option<u64>,
         check_timeout: Duration,
     ) -> Option<Vec<Result<NodeStatus, String>>> {
-        let (mut requests, timeout) = (JoinSet::new(), STATUS_TIMEOUT.max(check_timeout / 4));
+        let mut requests = JoinSet::new();
+        let timeout = STATUS_TIMEOUT.max(check_timeout / 4);
         for (position, node) in nodes.clone().enumerate() {
             let mut source = self.protocol_source(node)?;
             requests.spawn(async move { (position, source.status(digest_at, timeout).await) });
@@ -384,7 +388,7 @@ impl Cluster {
         let is_free = |node: &usize| {
             self.processes.nodes[*node].spec.may_exit && !held_down.contains(&self.node_names()[*node])
         };
-        let free = Vec::from_iter((0..self.members.len()).filter(is_free));
+        let free: Vec<_> = (0..self.members.len()).filter(is_free).collect();
         if free.is_empty() {
             return Ok(());
         }

@@ -32,7 +32,8 @@ impl Cluster {
 
     /// Makes the nodes' host names resolve, if the description has any, or has images. The names of roles resolve in any local run.
     pub(crate) fn publish_host_names(&self) -> Result<()> {
-        let (description, mounts) = (&self.system.description, OwnMounts::of_this_process());
+        let description = &self.system.description;
+        let mounts = OwnMounts::of_this_process();
         if !description.needs_namespaces() && (description.roles.is_empty() || mounts.is_err()) {
             return Ok(());
         }
@@ -48,7 +49,8 @@ impl Cluster {
 
     /// Returns what it takes to install the node's image, if it has one.
     pub(super) fn image_node(&self, node: usize) -> Option<ImageNode> {
-        let (member, variables) = (&self.members[node], &self.variables[node]);
+        let member = &self.members[node];
+        let variables = &self.variables[node];
         let image = member.description.image.clone()?;
         let mut images = vec![(Launcher::Start, image.clone()), (Launcher::Exec, image)];
         if has_two_versions(&self.system, member, &self.settings) {
@@ -74,7 +76,8 @@ impl Cluster {
     /// Looks for data outside of the volumes. Prefers a node that has no other data.
     pub(crate) fn unprotected_data(&self) -> Option<UnprotectedData> {
         let of_node = |process: &crate::under_test::NodeProcess| {
-            let (name, files) = (process.host.name(), files_outside_volumes(process.host.name()));
+            let name = process.host.name();
+            let files = files_outside_volumes(process.host.name());
             let message = format!(
                 "{name} wrote {} outside of its volumes, where disk faults and power cuts do not reach. Add the directory to \
                  `container.volumes`",

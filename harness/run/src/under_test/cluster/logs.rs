@@ -35,11 +35,13 @@ impl Cluster {
             if suspect_polls == last.suspect_polls && !last.is_partial {
                 continue;
             }
-            let (patterns, protocol) = (self.system.description.logs.clone(), self.system.protocol.clone());
-            let (has_disk_faults, has_failpoints) =
-                (self.settings.disk_faults || self.settings.reboots, self.settings.failpoints);
+            let patterns = self.system.description.logs.clone();
+            let protocol = self.system.protocol.clone();
+            let has_disk_faults = self.settings.disk_faults || self.settings.reboots;
+            let has_failpoints = self.settings.failpoints;
             let scanned = self.blocking(move |processes| {
-                let (name, mut log) = (processes.nodes[node].host.name(), processes.log(node)?);
+                let name = processes.nodes[node].host.name();
+                let mut log = processes.log(node)?;
                 log.truncate(log.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1));
                 // A panic is reported here only if its process survives it. Skip the newest lines, whose
                 // process may be about to crash.

@@ -227,7 +227,8 @@ impl Cluster {
 
     /// Prepares `node` for its first start: creates its directories and files, and runs the `prepare` commands.
     pub async fn set_up(&self, node: usize) -> Result<()> {
-        let (description, variables) = (&self.members[node].description, &self.variables[node]);
+        let description = &self.members[node].description;
+        let variables = &self.variables[node];
         let files: Vec<(String, String)> = description
             .files
             .iter()
@@ -275,7 +276,8 @@ impl Cluster {
     pub async fn form(&self, within: Duration) -> Result<()> {
         let form = &self.system.description.form_cluster;
         let lines: Vec<CommandLine> = form.iter().map(|line| self.line(0, line)).collect();
-        let (began, result) = (Instant::now(), self.run_all(0, lines, within).await);
+        let began = Instant::now();
+        let result = self.run_all(0, lines, within).await;
         result.map_err(|error| {
             let fix = ". If `form-cluster` needs longer, raise --recovery-timeout";
             if began.elapsed() < within { error } else { anyhow!("{error:#}{fix}") }

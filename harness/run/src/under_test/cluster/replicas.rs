@@ -27,7 +27,8 @@ impl Cluster {
     /// Returns the nodes to compare, by group.
     fn replicas(&self) -> Vec<Vec<usize>> {
         let has_command = |node: &usize| self.members[*node].description.digest.is_some();
-        let groups = self.group_ranges().into_iter().map(|group| Vec::from_iter(group.filter(has_command)));
+        let groups =
+            self.group_ranges().into_iter().map(|group| group.filter(has_command).collect::<Vec<_>>());
         groups.filter(|nodes| nodes.len() > 1).collect()
     }
 
@@ -87,7 +88,8 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<Result<Vec<String>, String>> {
         let started = Instant::now();
-        let (mut last, mut changed_after) = (None, Duration::ZERO);
+        let mut last = None;
+        let mut changed_after = Duration::ZERO;
         loop {
             let asked_after = started.elapsed();
             let now = self.digests(nodes, timeout).await?;

@@ -38,7 +38,8 @@ impl Trial<'_> {
         // Roles start in different ways, so restart the last node of each.
         let members = self.cluster.members.iter().enumerate();
         let victims: BTreeMap<&str, usize> = members.map(|(node, member)| (&*member.role, node)).collect();
-        let (key, mut recoveries) = (self.write_before_kill().await?, Vec::new());
+        let key = self.write_before_kill().await?;
+        let mut recoveries = Vec::new();
         for node in victims.into_values() {
             let took = self.restart(&[node]).await?;
             recoveries.push(format!("{} recovered after {:.1} s", names[node], took.as_secs_f64()));
@@ -59,7 +60,7 @@ impl Trial<'_> {
     pub(super) async fn kill_all_nodes(&mut self) -> StepResult {
         const ADVICE: &str = "Default runs kill all nodes. If the system need not survive that, choose the faults with `defaults.nemesis`";
         let key = self.write_before_kill().await?;
-        let took = match self.restart(&Vec::from_iter(0..self.cluster.members.len())).await {
+        let took = match self.restart(&(0..self.cluster.members.len()).collect::<Vec<_>>()).await {
             Ok(took) => format!("the nodes recovered after {:.1} s", took.as_secs_f64()),
             Err(error) => return limited(format!("{error:#}. {ADVICE}")),
         };
@@ -109,7 +110,8 @@ impl Trial<'_> {
 
     /// Reads a key until it holds [`KEPT`], which gives a stale replica a moment to catch up. The error describes the last read.
     async fn read_back(&self, key: Value) -> Result<(), String> {
-        let (read, mut first_answer) = (Op::new("read", Value::Nil).on_key(key), None);
+        let read = Op::new("read", Value::Nil).on_key(key);
+        let mut first_answer = None;
         loop {
             let outcome = self.until_answered(&read).await;
             if outcome == Outcome::Ok(KEPT) {
@@ -139,7 +141,8 @@ impl Trial<'_> {
         }
         let described =
             self.cluster.system.description.failover(&self.cluster.settings.options).unwrap_or(FAILOVER_TIME);
-        let (limit, mut longest) = (FAILOVER_TIMEOUT.max(described * 2 * TOLERATED_FACTOR), Duration::ZERO);
+        let limit = FAILOVER_TIMEOUT.max(described * 2 * TOLERATED_FACTOR);
+        let mut longest = Duration::ZERO;
         for victim in &victims {
             match self.outage_without(victim, &op, limit).await? {
                 Ok(outage) => longest = longest.max(outage),
@@ -153,7 +156,8 @@ impl Trial<'_> {
                 }
             }
         }
-        let (measured, assumed) = (longest.as_secs_f64(), humantime::format_duration(described));
+        let measured = longest.as_secs_f64();
+        let assumed = humantime::format_duration(described);
         let found =
             format!("the other nodes answered {measured:.1} s after {} was cut off", victims.join(" or "));
         if longest <= described * TOLERATED_FACTOR {
@@ -175,7 +179,8 @@ impl Trial<'_> {
         let position = self.cluster.node_names().iter().take_while(|name| *name != victim).count();
         let serving = self.cluster.client_nodes();
         self.cluster.cut_off(position, true).await?;
-        let (clients, cut) = (self.cluster.clients(), Instant::now());
+        let clients = self.cluster.clients();
+        let cut = Instant::now();
         let mut result = Err(Outcome::Info { error: Value::Nil });
         for node in (0..serving.len()).filter(|node| serving[*node].0 != victim).cycle() {
             let timeout = PROBE_TIMEOUT.max(cut.elapsed() / 4).max(self.client_start * 2);

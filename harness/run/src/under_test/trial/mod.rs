@@ -182,7 +182,8 @@ impl<'a> Trial<'a> {
     }
 
     async fn write_and_read(&mut self) -> StepResult {
-        let (key, clients) = (self.next_key(), self.cluster.clients());
+        let key = self.next_key();
+        let clients = self.cluster.clients();
         let first = self.cluster.client_nodes().swap_remove(0).0;
         let written = self.perform(&*clients, 0, Op::new("write", Value::Int(7)).on_key(key.clone())).await;
         if !matches!(written, Outcome::Ok(_)) {
@@ -221,7 +222,8 @@ impl<'a> Trial<'a> {
         if !self.has_cas {
             return limited("the client has no `cas`, so tests will find fewer bugs");
         }
-        let (key, clients) = (self.next_key(), self.cluster.clients());
+        let key = self.next_key();
+        let clients = self.cluster.clients();
         let cas = |expected, new| {
             let pair = Value::vector(vec![Value::Int(expected), Value::Int(new)]);
             Op::new("cas", pair).on_key(key.clone())
@@ -349,7 +351,8 @@ impl<'a> Trial<'a> {
             Err(error) => return limited(format!("not tested: {error:#}")),
         };
         proxy.refuse_connections().await;
-        let (clients, mut unsure) = (self.cluster.new_clients()?, Vec::new());
+        let clients = self.cluster.new_clients()?;
+        let mut unsure = Vec::new();
         for op in operations {
             let f = op.f.clone();
             // A driver may retry until its timeout, which the start of its program must not use up.
@@ -380,16 +383,20 @@ impl<'a> Trial<'a> {
         if self.workload.is_some() {
             return self.samples.clone();
         }
-        let (key, pair) = (self.next_key(), Value::vector(vec![Value::Int(1), Value::Int(2)]));
+        let key = self.next_key();
+        let pair = Value::vector(vec![Value::Int(1), Value::Int(2)]);
         let mut operations = vec![Op::new("read", Value::Nil), Op::new("write", Value::Int(1))];
-        operations.extend(self.has_cas.then(|| Op::new("cas", pair)));
+        if self.has_cas {
+            operations.push(Op::new("cas", pair));
+        }
         operations.into_iter().map(|op| op.on_key(key.clone())).collect()
     }
 
     /// Checks that the client of each node connects to that node. Otherwise a test would never see what the other nodes answer.
     async fn reach_each_node(&mut self) -> StepResult {
         let Some(op) = self.next_operation() else { return limited("not tested: no operation succeeded") };
-        let (names, mut astray) = (self.cluster.node_names(), Vec::new());
+        let names = self.cluster.node_names();
+        let mut astray = Vec::new();
         for (node, (name, _)) in self.cluster.client_nodes().iter().enumerate() {
             let proxy = Proxy::start(self.cluster).await?;
             self.perform(&*self.cluster.new_clients()?, node, op.clone()).await;

@@ -35,7 +35,8 @@ impl Trial<'_> {
             match operations.iter().rfind(|operation| matches!(operation.completion(), Completion::Ok { .. }))
             {
                 Some(ok) => {
-                    let (key, fields) = (ok.key().cloned(), ok.fields().to_vec());
+                    let key = ok.key().cloned();
+                    let fields = ok.fields().to_vec();
                     self.samples.push(Op { key, fields, ..Op::new(*f, ok.value().clone()) });
                 }
                 None => {
@@ -66,7 +67,8 @@ impl Trial<'_> {
             time_limit_ms: TIME_LIMIT_MS,
             ..WorkloadOptions::default()
         };
-        let (stop, clock) = (Stop::new(), Arc::new(MonotonicClock::start()));
+        let stop = Stop::new();
+        let clock = Arc::new(MonotonicClock::start());
         let Generators { setup, workload, session } =
             self.workload.context("no workload")?.start(&options, &stop)?;
         let sink = Arc::new(MemorySink::new(clock.clone()));
@@ -97,7 +99,8 @@ impl Trial<'_> {
         let probe =
             if self.cluster.settings.has_own_workload { self.cluster.settings.probe.as_ref() } else { None };
         let is_read = |op: &Op| READS.contains(&&*op.f) || probe.is_some_and(|probe| probe.f == op.f);
-        let (mut unknown, mut failed) = (Vec::new(), Vec::new());
+        let mut unknown = Vec::new();
+        let mut failed = Vec::new();
         let mut untested = UNTESTED.to_owned();
         let updates: Vec<Op> = self.samples.iter().filter(|op| !is_read(op)).cloned().collect();
         for op in &updates {

@@ -197,8 +197,9 @@ impl Commands {
 
     /// Starts commands at the run's rate until its time limit, and waits for their ends.
     pub async fn drive(self: Arc<Self>) -> Result<()> {
-        let (mut rng, deadline, mut running) =
-            (self.rng("drivers"), Instant::now() + self.config.time_limit, JoinSet::new());
+        let mut rng = self.rng("drivers");
+        let deadline = Instant::now() + self.config.time_limit;
+        let mut running = JoinSet::new();
         // A single driver of a template may have nothing to do, but together they must reach the system.
         let is_watched =
             self.commands.iter().all(|command| command.kind != Kind::Plain && command.node.is_none());

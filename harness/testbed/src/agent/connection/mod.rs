@@ -178,7 +178,8 @@ impl AgentConnection {
             let name = format!("{name}-{}", shared.setup.node);
             std::thread::Builder::new().name(name).spawn(body).map_err(|error| shared.temporary_error(error))
         };
-        let (reader_state, heartbeat_state) = (Arc::clone(&shared), Arc::clone(&shared));
+        let reader_state = Arc::clone(&shared);
+        let heartbeat_state = Arc::clone(&shared);
         spawn("agent", Box::new(move || reader_state.maintain(reader)))?;
         spawn("heartbeat", Box::new(move || heartbeat_state.send_heartbeats()))?;
         Ok(AgentConnection { _closing: Arc::new(CloseOnDrop(Arc::clone(&shared))), shared })

@@ -97,7 +97,8 @@ fn a_daemon_started_during_shutdown_is_stopped() {
     held.lock().expect("locked");
     std::thread::scope(|threads| {
         let start = HostWork::StartDaemon(Box::new(fixture.sleeper()));
-        let (agent, session) = (&fixture.agent, &session);
+        let agent = &fixture.agent;
+        let session = &session;
         let starting = threads.spawn(move || agent.on_machine(session, start));
         // The blocked starter has the lock file open.
         let is_open_twice = || {

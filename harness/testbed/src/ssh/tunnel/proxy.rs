@@ -104,7 +104,8 @@ impl Route {
         eventually(CONNECT_TIMEOUT, || keeper.is_finished() || UnixStream::connect(&path).is_ok());
         let socket = rustix::fs::open(&path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
             .map_err(|_| Errno::HOSTUNREACH)?;
-        let (watched, breaks) = (socket.try_clone()?, Arc::clone(&self.breaks));
+        let watched = socket.try_clone()?;
+        let breaks = Arc::clone(&self.breaks);
         std::thread::Builder::new().spawn(move || {
             while connect(&watched).and_then(|mut proxy| greet(&mut proxy)).is_ok() {
                 std::thread::sleep(RETRY_DELAY);

@@ -104,7 +104,8 @@ impl fmt::Display for LeftOut {
 
 /// Plans the faults of a run. There are none if there are no kinds, no nodes, or no time between the fault-free periods.
 pub fn plan(seed: Seed, config: &PlanConfig) -> Plan {
-    let (mut faults, mut kinds) = (Vec::new(), Vec::new());
+    let mut faults = Vec::new();
+    let mut kinds = Vec::new();
     let (planned, closing_ms) = plan_kinds(seed, config);
     // A list of the same faults has the same numbers.
     for ((position, fault), id) in planned.into_iter().zip(1..) {

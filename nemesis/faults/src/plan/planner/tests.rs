@@ -44,7 +44,8 @@ fn log_uniform_durations_span_all_scales_unless_a_kind_has_an_interval() {
         let faults = faults.iter().filter(|fault| fault.fault.family().name() == family);
         faults.map(|fault| fault.duration_ms).collect()
     };
-    let (kills, pauses) = (of("kill"), of("pause"));
+    let kills = of("kill");
+    let pauses = of("pause");
     let shares = [30..100, 100..300, 300..1_000, 1_000..3_001]
         .map(|range| kills.iter().filter(|ms| range.contains(&**ms)).count() * 100 / kills.len());
     // There is a single fault period, so almost no fault is shortened.
@@ -87,7 +88,8 @@ fn a_tight_budget_makes_sequences_rare_and_not_short() {
         let sequences = faults.chunk_by(|one, next| one.sequence_at_ms == next.sequence_at_ms);
         sequences.map(|steps| steps.iter().map(ends_ms).fold(0, u64::max) - steps[0].at_ms).collect()
     };
-    let (tight, loose) = (lengths_ms(5), lengths_ms(30));
+    let tight = lengths_ms(5);
+    let loose = lengths_ms(30);
     assert!(tight.len() > 10 && 2 * tight.len() < loose.len(), "{} and {}", tight.len(), loose.len());
     assert_eq!(tight, loose[..tight.len()]);
 }
@@ -101,7 +103,8 @@ fn neither_a_cheap_kind_nor_short_fault_periods_starve_a_sequence() {
     };
     let both = config("kill-election,pause-partitioned", 0, 600_000);
     let both = PlanConfig { failover_ms: 300, outage_percent: 10, ..both };
-    let (costly, cheap) = (count(&both, Family::Kill), count(&both, Family::Pause));
+    let costly = count(&both, Family::Kill);
+    let cheap = count(&both, Family::Pause);
     assert!(costly > 10 && 4 * costly > cheap, "{costly} and {cheap}");
     let short = PlanConfig { outage_percent: 30, fault_period_ms: 1_800, fault_free_ms: 900, ..both };
     assert!(count(&short, Family::Pause) > 30, "{}", count(&short, Family::Pause));
@@ -287,8 +290,8 @@ fn each_episode_ends_with_one_damage_and_a_restart_apart_from_all_other_faults()
                 Seed(seed),
                 &PlanConfig { node_count, failover_ms: 1_000, outage_percent: 10, ..unlimited },
             );
-            let planned = Vec::from_iter(plan.kinds.iter().map(FaultKind::name).zip(&plan.schedule.faults));
-            let episodes = Vec::from_iter(planned.split_inclusive(|(name, _)| *name == "kill"));
+            let planned: Vec<_> = plan.kinds.iter().map(FaultKind::name).zip(&plan.schedule.faults).collect();
+            let episodes: Vec<_> = planned.split_inclusive(|(name, _)| *name == "kill").collect();
             assert!(episodes.len() >= min_episodes, "{plan:?}");
             let precedes =
                 |one: &Scheduled, other: &Scheduled| one.at_ms + one.duration_ms + 300 <= other.at_ms;
@@ -315,7 +318,7 @@ fn most_random_faults_outlast_two_failovers() {
         outage_percent: 30,
         ..config("partition:leader,pause:one,kill:one", 500, 30_000)
     };
-    let faults = Vec::from_iter((0..50).flat_map(|seed| plan(Seed(seed), &config).schedule.faults));
+    let faults: Vec<_> = (0..50).flat_map(|seed| plan(Seed(seed), &config).schedule.faults).collect();
     let long = faults.iter().filter(|fault| fault.duration_ms >= 1_000).count();
     assert!(2 * long > faults.len(), "{long} of {}", faults.len());
 }

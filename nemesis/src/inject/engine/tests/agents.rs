@@ -10,7 +10,8 @@ fn only_on(bench: Bench, node: &str) -> Bench {
 fn a_restricted_engine_acts_only_on_its_node() {
     let mut bench = only_on(bench(3), "n2");
     bench.apply(1, cut(&[(1, 2), (2, 1), (3, 2)]));
-    let (first, second) = (bench.host(1).address(), bench.host(2).address());
+    let first = bench.host(1).address();
+    let second = bench.host(2).address();
     assert!(!bench.host(2).receives_from(first) && !bench.host(2).receives_from(bench.host(3).address()));
     assert!(bench.host(1).receives_from(second), "only the engine of n1 cuts links to n1");
     bench.apply(2, pause(&[1, 2]));

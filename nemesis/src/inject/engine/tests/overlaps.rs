@@ -63,7 +63,8 @@ fn assert_hosts_match_the_active_faults(bench: &Bench) {
             _ => false,
         });
         assert_eq!(host.requested_rate_permille() != 1000, has_a_wrong_clock, "{receiver} with {active:?}");
-        let (state, daemon) = (host.daemon_state(), host.daemon().unwrap().unwrap());
+        let state = host.daemon_state();
+        let daemon = host.daemon().unwrap().unwrap();
         let stopped = Effect::ProcessStopped { process: daemon };
         let holds_process = |fault: &ActiveFault| effects(&fault.report, &receiver).contains(&stopped);
         if state != ProcessState::Gone {

@@ -139,7 +139,8 @@ fn a_handicap_lets_all_others_campaign_first_and_is_off_by_default() {
     let first_wait =
         |seed, election_handicap| waits(Config { seed, election_handicap, ..config(1, 3) }, 1)[0];
     for seed in 0..100 {
-        let (without, with_two) = (first_wait(seed, 0), first_wait(seed, 2));
+        let without = first_wait(seed, 0);
+        let with_two = first_wait(seed, 2);
         assert_eq!(with_two, without + 200, "two more election timeouts");
     }
     // The handicap affects only timing: the node still votes and campaigns.

@@ -147,7 +147,8 @@ impl Damage {
             });
         }
         let differs = |at: &usize| before[*at] != after[*at];
-        let (first, last) = ((0..before.len()).find(differs)?, (0..before.len()).rfind(differs)?);
+        let first = (0..before.len()).find(differs)?;
+        let last = (0..before.len()).rfind(differs)?;
         Some(Damage {
             offset: first,
             original: before[first..=last].to_vec(),
@@ -365,7 +366,8 @@ impl SimulatedDisk {
             corrupt(view);
             Damage::between(&before, view)
         };
-        let (volatile, durable) = (damage(&mut file.volatile), damage(&mut file.durable));
+        let volatile = damage(&mut file.volatile);
+        let durable = damage(&mut file.durable);
         file.common_prefix = file.common_prefix.min(file.volatile.len()).min(file.durable.len());
         let is_any = volatile.is_some() || durable.is_some();
         let overwrites = file.overwrites.as_ref().map_or(0, Overwrites::count);

@@ -58,8 +58,8 @@ pub(super) fn sync(file: &mut FileContent, failure: Option<FailureKind>) -> io::
 
 /// Returns the content after a power loss, which keeps any of the unsynced sectors up to some point.
 pub(super) fn tear(file: &mut FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
-    let sectors =
-        Vec::from_iter(take_unsynced(file).into_iter().flat_map(|range| range.step_by(SECTOR_BYTES)));
+    let sectors: Vec<_> =
+        take_unsynced(file).into_iter().flat_map(|range| range.step_by(SECTOR_BYTES)).collect();
     let mut surviving = file.durable.clone();
     let kept = if sectors.is_empty() { 0 } else { choose(sectors.len() as u64) as usize };
     for &start in &sectors[..kept] {
@@ -77,7 +77,8 @@ pub(super) struct SimulatedPages {
 
 impl PageFile for SimulatedPages {
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let (mut state, start) = (self.disk.state(), offset as usize);
+        let mut state = self.disk.state();
+        let start = offset as usize;
         let content = state.file(&self.name)?.volatile.get(start..start + out.len());
         out.copy_from_slice(content.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -91,7 +92,8 @@ impl PageFile for SimulatedPages {
         }
         let failure = state.fail_append;
         let data = if failure.is_some() { &data[..data.len() / 2] } else { data };
-        let (file, range) = (state.file(&self.name)?, offset as usize..offset as usize + data.len());
+        let file = state.file(&self.name)?;
+        let range = offset as usize..offset as usize + data.len();
         let extension = vec![0; range.end.saturating_sub(file.volatile.len())];
         file.volatile.extend_from_slice(&extension);
         file.durable.extend_from_slice(&extension);

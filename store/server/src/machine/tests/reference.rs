@@ -73,7 +73,8 @@ impl Reference {
     /// Computes a revision's changes by diffing it with the previous one.
     pub(super) fn changed(&self, revision: u64) -> Vec<(Bytes, Option<Record>)> {
         let at = usize::try_from(revision).unwrap();
-        let (before, after) = (&self.states[at - 1], &self.states[at]);
+        let before = &self.states[at - 1];
+        let after = &self.states[at];
         let keys: std::collections::BTreeSet<&Bytes> = before.keys().chain(after.keys()).collect();
         keys.into_iter()
             .filter(|key| before.get(*key) != after.get(*key))
@@ -240,7 +241,8 @@ impl Reference {
             Step::Append { key, suffix } => {
                 let old = map.get(&key).map(|record| record.value.clone()).unwrap_or_default();
                 let value = Bytes::from([&old[..], &suffix[..]].concat());
-                let (lease, length_bytes) = (lease_of(map, &key), value.len() as u64);
+                let lease = lease_of(map, &key);
+                let length_bytes = value.len() as u64;
                 self.set(map, key, value, lease);
                 StepResult::Appended { length_bytes }
             }

@@ -21,7 +21,8 @@ fn only_with_dedup_lost_in_snapshot_is_a_retry_applied_again() {
 #[test]
 fn all_parts_of_a_shard_survive_a_restart() {
     use shard::Command::*;
-    let (mut driver, txn) = (Driver::new(8, Defects::NONE), Timestamp(2));
+    let mut driver = Driver::new(8, Defects::NONE);
+    let txn = Timestamp(2);
     let writes = ["a", "b", "c"].map(|key| (bytes(key), Some(bytes("1")))).to_vec();
     for command in [
         Prewrite { txn, snapshot: Timestamp(1), primary: bytes("a"), writes },

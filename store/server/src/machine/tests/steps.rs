@@ -171,7 +171,8 @@ fn number_of_leases_is_limited() {
 #[test]
 fn lock_is_exclusive_and_tokens_increase() {
     let mut driver = Driver::new(8, Defects::NONE);
-    let (first, second) = (driver.lease(100), driver.lease(1000));
+    let first = driver.lease(100);
+    let second = driver.lease(1000);
     let acquire = |lease| Operation::AcquireLock { name: bytes("l"), lease };
     let token = LockToken(1);
     assert_eq!(driver.done(acquire(first)), Done::LockAcquired { token });

@@ -280,12 +280,14 @@ fn each_defect_of_the_protocol_breaks_snapshot_isolation() {
 
 #[test]
 fn a_large_range_is_read_in_pages_across_shards() {
-    let (world, settings) = (World::default(), settings(1000, 1000, Defects::NONE));
+    let world = World::default();
+    let settings = settings(1000, 1000, Defects::NONE);
     let coordinator = Coordinator { cluster: &world, settings: &settings };
     let read = async {
         let writes = KEYS.map(|key| (key.into(), Some(vec![0; Page::FULL_BYTES].into())));
         let snapshot = coordinator.commit(Timestamp(0), writes.to_vec()).await.unwrap();
-        let (mut pages, mut next) = (Vec::new(), Some(Bytes::from("b")));
+        let mut pages = Vec::new();
+        let mut next = Some(Bytes::from("b"));
         while let Some(start) = next {
             let page = coordinator.read(KeyRange { start, end: Some("f".into()) }, snapshot).await.unwrap();
             pages.push(page.rows.into_iter().map(|(key, _)| key).collect::<Vec<_>>());
@@ -318,11 +320,14 @@ impl StoredBound for (&Chance, &Cell<Timestamp>) {
 /// Runs competing oracles with jumping clocks. Returns whether all batches of timestamps were disjoint, and each batch was above
 /// every batch that had been returned before it was requested.
 fn timestamps_increase(seed: u64, defects: Defects) -> bool {
-    let (chance, bound) = (Chance::new(seed), Cell::default());
-    let (batches, is_ordered) = (RefCell::new(Vec::<(u64, u64)>::new()), Cell::new(true));
+    let chance = Chance::new(seed);
+    let bound = Cell::default();
+    let batches = RefCell::new(Vec::<(u64, u64)>::new());
+    let is_ordered = Cell::new(true);
     let node = |_| -> Task<'_> {
         Box::pin(async {
-            let (mut oracle, mut now_ms) = (Oracle::new(defects), 0);
+            let mut oracle = Oracle::new(defects);
+            let mut now_ms = 0;
             for _ in 0..20 {
                 now_ms = if chance.fault(10) { chance.below(5000) } else { now_ms + chance.below(3) };
                 let floor = batches.borrow().iter().map(|(_, end)| *end).max().unwrap_or(0);

@@ -55,7 +55,8 @@ fn a_lock_blocks_writers_and_later_snapshots_until_it_is_committed() {
 
 #[test]
 fn a_rollback_refuses_a_late_prewrite_and_a_late_commit_and_spares_other_locks() {
-    let (shard, rolled_back) = (&mut Shard::default(), Reply::Status(Status::RolledBack));
+    let shard = &mut Shard::default();
+    let rolled_back = Reply::Status(Status::RolledBack);
     assert_eq!(roll_back(shard, 10), rolled_back);
     assert_eq!(prewrite(shard, 10, Some("a")), rolled_back);
     assert_eq!(prewrite(shard, 12, Some("b")), Reply::Done);

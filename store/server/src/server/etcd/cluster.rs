@@ -40,8 +40,10 @@ impl Cluster for Etcd {
         let member = |id: NodeId| {
             let endpoint =
                 self.node.addresses.of(id).and_then(|address| self.node.security.endpoint(&address).ok());
-            let urls =
-                Vec::from_iter(endpoint.map(|it| it.uri().to_string().trim_end_matches('/').to_owned()));
+            let urls: Vec<_> = endpoint
+                .map(|it| it.uri().to_string().trim_end_matches('/').to_owned())
+                .into_iter()
+                .collect();
             Member {
                 id: id.0,
                 name: id.to_string(),
@@ -118,7 +120,8 @@ impl Write for Chunks<'_> {
             remaining_bytes,
             blob: Bytes::copy_from_slice(chunk),
         };
-        let (began, patience) = (Instant::now(), std::mem::take(&mut self.patience));
+        let began = Instant::now();
+        let patience = std::mem::take(&mut self.patience);
         tokio::runtime::Handle::current()
             .block_on(self.sender.send_timeout(Ok(response), patience))
             .map_err(|_| io::Error::other("the client reads the backup too slowly"))?;

@@ -46,8 +46,8 @@ impl KV for Etcd {
     async fn range(&self, request: Request<RangeRequest>) -> Answer<RangeResponse> {
         let request = request.get_ref();
         ranges::check(request)?;
-        let (mut range, revision) =
-            (range_of(&request.key, &request.range_end), revision_of(request.revision));
+        let mut range = range_of(&request.key, &request.range_end);
+        let revision = revision_of(request.revision);
         let mode = if request.serializable { ReadMode::Local } else { ReadMode::ReadIndex };
         let mut selection = Selection::new(request);
         let first = self.read(selection.query(&range, revision), mode).await?;
@@ -112,7 +112,8 @@ impl Etcd {
             Done::Transaction { held, results } => (held, results),
             other => return Err(errors::of_result(&other)),
         };
-        let (header, mut results) = (self.header(written.revision), results.into_iter());
+        let header = self.header(written.revision);
+        let mut results = results.into_iter();
         let operations = if succeeded { &request.success } else { &request.failure };
         let responses = operations
             .iter()
@@ -133,7 +134,8 @@ fn page_of(found: Found) -> Result<RangeResult, Status> {
 fn operation_of(request: &Txn) -> Result<Operation, Status> {
     let Txn { compare, success, failure } = request;
     let conditions: Vec<Condition> = compare.iter().map(condition_of).collect::<Result<_, _>>()?;
-    let (mut then, otherwise) = (steps_of(success)?, steps_of(failure)?);
+    let mut then = steps_of(success)?;
+    let otherwise = steps_of(failure)?;
     if writes_a_key_twice(&then) || writes_a_key_twice(&otherwise) {
         return Err(Status::invalid_argument("etcdserver: duplicate key given in txn request"));
     }
@@ -185,14 +187,18 @@ fn steps_of(operations: &[RequestOp]) -> Result<Vec<Step>, Status> {
                 if put.ignore_value || put.ignore_lease {
                     return Err(unsupported("`ignore_value` and `ignore_lease`"));
                 }
-                steps.extend(put.prev_kv.then(|| Step::WholeRange(range_of(&put.key, &successor(&put.key)))));
+                if put.prev_kv {
+                    steps.push(Step::WholeRange(range_of(&put.key, &successor(&put.key))));
+                }
                 let lease = (put.lease != 0).then_some(LeaseId(put.lease.cast_unsigned()));
                 steps.push(Step::Put { key: put.key.clone(), value: put.value.clone(), lease });
             }
             (None, None, Some(delete)) => {
                 require_key(&delete.key)?;
                 let range = range_of(&delete.key, &delete.range_end);
-                steps.extend(delete.prev_kv.then(|| Step::WholeRange(range.clone())));
+                if delete.prev_kv {
+                    steps.push(Step::WholeRange(range.clone()));
+                }
                 steps.push(Step::DeleteRange(range));
             }
             _ => return Err(Status::invalid_argument("an operation must have exactly one request")),

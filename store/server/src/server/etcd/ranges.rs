@@ -62,7 +62,8 @@ impl Selection<'_> {
 
     /// Returns the query for the next page, which reads no values that cannot matter.
     pub fn query(&self, range: &RangeQuery, revision: Option<Revision>) -> Query {
-        let (Selection { request, response }, mut range) = (self, range.clone());
+        let Selection { request, response } = self;
+        let mut range = range.clone();
         let keeps_first = request.limit > 0
             && request.sort_target() == SortTarget::Key
             && request.sort_order() != SortOrder::Descend;

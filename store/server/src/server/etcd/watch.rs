@@ -65,7 +65,8 @@ impl Stream {
     async fn serve(mut self, mut requests: Streaming<WatchRequest>) -> Result<(), Status> {
         let mut ticks = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut has_requests, mut wants_progress) = (true, false);
+        let mut has_requests = true;
+        let mut wants_progress = false;
         loop {
             tokio::select! {
                 request = requests.message(), if has_requests => match request? {
@@ -102,7 +103,8 @@ impl Stream {
         {
             Ok(room) => room,
             Err(reason) => {
-                let (cancel_reason, response) = (reason.to_owned(), self.response(NO_WATCH, self.revision()));
+                let cancel_reason = reason.to_owned();
+                let response = self.response(NO_WATCH, self.revision());
                 return self
                     .send(WatchResponse { created: true, canceled: true, cancel_reason, ..response })
                     .await;

@@ -43,7 +43,9 @@ impl ApplyThread {
     }
 
     fn run_jobs(&mut self, jobs: Vec<ApplyJob>) {
-        let (now_ms, mut replies, mut reservations) = (self.clock.elapsed_ms(), Vec::new(), Vec::new());
+        let now_ms = self.clock.elapsed_ms();
+        let mut replies = Vec::new();
+        let mut reservations = Vec::new();
         let mut admit = |mut output| {
             if let ReplicaOutput::Answer { token, reply }
             | ReplicaOutput::AnswerUnderLease { token, reply, .. } = &mut output

@@ -242,7 +242,8 @@ impl NodeLoop {
 
     /// Returns the node's status, without the leader's address and `digest_at_index`.
     pub(super) fn status(&self) -> NodeStatus {
-        let (replica, progress) = (&self.node.replica, self.node.replica.progress());
+        let replica = &self.node.replica;
+        let progress = self.node.replica.progress();
         let raft = replica.raft().status();
         NodeStatus {
             node: raft.id.0,
@@ -310,7 +311,8 @@ impl NodeLoop {
 
     fn perform(&mut self) -> Result<(), Fatal> {
         let mut outputs = std::mem::take(&mut self.outputs);
-        let (mut end, mut jobs) = (Ok(()), Vec::new());
+        let mut end = Ok(());
+        let mut jobs = Vec::new();
         for output in outputs.drain(..) {
             match output {
                 ReplicaOutput::Persist(batch) => self.node.disk.push(batch),
@@ -327,7 +329,8 @@ impl NodeLoop {
                 ),
                 ReplicaOutput::Send(message) => self.send(message),
                 ReplicaOutput::MembershipChanged { membership } => {
-                    let (node, configuration) = (self.node.id.0, membership.to_string());
+                    let node = self.node.id.0;
+                    let configuration = membership.to_string();
                     info!(event = "membership", node, configuration, "the membership changed");
                     self.node.addresses.learn_members(&membership);
                     self.connect_all();
@@ -382,7 +385,8 @@ impl NodeLoop {
         if role == Role::Leader {
             info!(event = "leader", node, term = term.0, "became leader");
         } else {
-            let (role, leader) = (serde_json::json!(role), leader.map(|leader| leader.0));
+            let role = serde_json::json!(role);
+            let leader = leader.map(|leader| leader.0);
             let role = role.as_str();
             info!(event = "role", node, term = term.0, role, leader, "changed role, term or leader");
         }

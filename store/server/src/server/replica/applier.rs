@@ -154,7 +154,8 @@ impl Applier {
         if self.defects.has(Defect::AppliedIndexNonatomic) && self.saving == Saving::Nothing {
             self.earlier = Some(self.machine.begin_checkpoint());
         }
-        let (mut tokens, mut outcomes) = (Vec::new(), Vec::new());
+        let mut tokens = Vec::new();
+        let mut outcomes = Vec::new();
         while !self.must_wait()
             && let Some(Committed { entry, token, query }) = self.waiting.pop_front()
         {

@@ -227,7 +227,8 @@ impl Replica {
 
     /// Returns the leader's refusal of a write for which it has no room.
     fn refuse_if_full(&self, operation: &Operation) -> Option<Reply> {
-        let (size, limit) = (self.progress.data_bytes, self.max_data_bytes);
+        let size = self.progress.data_bytes;
+        let limit = self.max_data_bytes;
         let reply = if self.backlog.is_full() {
             Reply::failed(AttemptError::Overloaded, "too many entries are waiting to be applied")
         } else if (size >= limit && operation.may_add_data())

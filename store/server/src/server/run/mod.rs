@@ -105,7 +105,8 @@ impl Server {
             check_members(&identity, &replica, &initial_members)?;
         }
         let cluster = Arc::new(ClusterId::new(identity, options.data_dir.clone()));
-        let (term, snapshot) = (replica.raft().status().term.0, replica.raft().status().snapshot.0);
+        let term = replica.raft().status().term.0;
+        let snapshot = replica.raft().status().snapshot.0;
 
         let address = listener.local_addr().map_err(system("use the listening socket"))?;
         let (listener, metrics_listener) = listeners(listener, &options)?;
@@ -131,12 +132,14 @@ impl Server {
         };
         let (node_loop, apply_thread, handle) = NodeLoop::new(parts, applier);
         let mut threads = Vec::new();
-        let (disk_queue, wake_handle) = (Arc::clone(&disk), handle.clone());
+        let disk_queue = Arc::clone(&disk);
+        let wake_handle = handle.clone();
         threads.push(spawn("disk", fatal_sender.clone(), move || {
             disk_thread::run(wal, &disk_queue, || wake_handle.wake()).map_err(Fatal::from)
         })?);
         let ending = Arc::new(AtomicBool::new(false));
-        let (is_ending, event_handle) = (Arc::clone(&ending), handle.clone());
+        let is_ending = Arc::clone(&ending);
+        let event_handle = handle.clone();
         threads.push(spawn("snapshot", fatal_sender.clone(), move || {
             let report = |event| event_handle.snapshot_event(event);
             let should_continue = || !is_ending.load(Ordering::Relaxed);
@@ -235,7 +238,8 @@ fn spawn(
 }
 
 fn clock(options: &ServerOptions) -> Clock {
-    let (event, node) = ("clock_faults", options.raft.id.0);
+    let event = "clock_faults";
+    let node = options.raft.id.0;
     if let Some(file) = &options.clock_file {
         warn!(event, node, file = %file.display(), "clock fault injection is enabled");
         return Clock::start_injected(file);

@@ -220,7 +220,7 @@ fn random_watch(requests: &mut Requests, compacted: i64) -> WatchCreateRequest {
         range_end: end.into(),
         // etcd 3.4 loses the deletions of the revision at which it has compacted.
         start_revision: if revision == compacted || requests.rng.random() { 0 } else { revision },
-        filters: Vec::from_iter(requests.rng.random_ratio(1, 4).then_some(EventType::Delete.into())),
+        filters: requests.rng.random_ratio(1, 4).then_some(EventType::Delete.into()).into_iter().collect(),
         prev_kv: requests.rng.random(),
         ..WatchCreateRequest::default()
     }
@@ -229,7 +229,8 @@ fn random_watch(requests: &mut Requests, compacted: i64) -> WatchCreateRequest {
 async fn transcript_of(address: &str, seed: u64) -> Vec<String> {
     let rounds =
         std::env::var("LABRYS_STORE_CASES").map_or(300, |cases| cases.parse().unwrap()).min(10_000) / 10;
-    let (mut transcript, mut compacted) = (Transcript::begin(address, seed).await, 0);
+    let mut transcript = Transcript::begin(address, seed).await;
+    let mut compacted = 0;
     for _ in 0..rounds {
         transcript.round(&mut compacted).await;
     }
@@ -241,7 +242,8 @@ async fn transcript_of(address: &str, seed: u64) -> Vec<String> {
 fn a_leader_and_a_follower_answer_as_etcd_does() {
     let mut seen = String::new();
     for (seed, nodes) in [(1, 1), (2, 3)] {
-        let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+        let directory = tempfile::tempdir().unwrap();
+        let address = free_address();
         let flags = [
             format!("--listen-client-urls=http://{address}"),
             format!("--advertise-client-urls=http://{address}"),

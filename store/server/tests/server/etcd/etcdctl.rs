@@ -23,7 +23,7 @@ fn command(address: &str, script: &str) -> Command {
 fn shell(address: &str, script: &str) -> String {
     let output = command(address, script).output().unwrap();
     assert!(output.status.success(), "{script}: {output:?}");
-    Vec::from_iter(String::from_utf8_lossy(&output.stdout).split_whitespace()).join(" ")
+    String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the first lines of a command that does not end.

@@ -42,7 +42,8 @@ impl Transport for Local {
         }
         let stream = UnixStream::connect(&self.socket).map_err(failed)?;
         self.opened.fetch_add(1, Ordering::SeqCst);
-        let (reader, ended) = (stream.try_clone().map_err(failed)?, stream.try_clone().map_err(failed)?);
+        let reader = stream.try_clone().map_err(failed)?;
+        let ended = stream.try_clone().map_err(failed)?;
         watchdog.on_close(move || drop(ended.shutdown(std::net::Shutdown::Both)));
         Ok(Channel {
             writer: Box::new(stream),
